@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import field
 from datetime import UTC, datetime
 from types import MappingProxyType
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, unquote_plus
 
 from dwd.access.context import Context
 from dwd.access.principals import Principal, user_arn
@@ -151,6 +151,6 @@ _OF_REQUEST: dict[str, Callable[[RequestFacts], str]] = {
     "s3:signatureage": lambda one: _age(one.signed_at, one.unix_ms),
     "s3:signatureversion": lambda one: one.signature_version,
     "s3:tlsversion": lambda one: one.tls_version,
-    "s3:x-amz-copy-source": lambda one: unquote(one.headers.get("x-amz-copy-source", "")).removeprefix("/"),
+    "s3:x-amz-copy-source": lambda one: unquote_plus(one.headers.get("x-amz-copy-source", "")).removeprefix("/"),
 }
 """Other keys of S3 are headers or parameters of their own name; what no request here can have is absent."""

@@ -18,6 +18,7 @@ from dwd.gateway.authentication import Authenticator, Identity
 from dwd.gateway.body import BodySource, UploadBody
 from dwd.gateway.core.access_lines import Touched
 from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.locations import object_url
 from dwd.gateway.core.payload import PayloadPlan, plan_payload
 from dwd.gateway.core.routing import Operation
 from dwd.gateway.options import GatewayOptions
@@ -114,6 +115,11 @@ class Exchange:
     def secure(self) -> bool:
         """Whether a client may send a key of its own. A listener with TLS may take plain connections too."""
         return bool(self.request.tls_version) or self.options.customer_keys_over_http
+
+    def url_of(self, key: str) -> str:
+        """Returns the URL at which this client finds an object of the request's bucket."""
+        tls = bool(self.request.tls_version)
+        return object_url(self.head.headers, self.head.bucket, key, domains=self.options.domains, tls=tls)
 
     def deadline(self, transfer_bytes: int = 0) -> float:
         """When an operation that moves so many bytes must be done, on the monotonic clock."""

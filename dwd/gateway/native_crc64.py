@@ -7,9 +7,9 @@ from collections.abc import Callable
 from importlib.util import find_spec
 from pathlib import Path
 
+from dwd.objects.core import crc64
+from dwd.objects.core.crc64 import CHECK_INPUT, CHECK_VALUE, Update
 from dwd.runtime.files import Buffer
-from dwd.s3protocol import crc64
-from dwd.s3protocol.crc64 import CHECK_INPUT, CHECK_VALUE, Update
 
 _SYSTEM_NAMES = ("libisal.so.2",)
 

@@ -15,6 +15,7 @@ from dwd.meta.core.shard.commands import ChosenPart
 from dwd.meta.core.shard.rows import PartRow
 from dwd.objects.core.checksums import composite, full_object, parse_checksum
 from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.values import Checksum, Claim, CompletedPart, UploadInfo
 
 PARTS_A_PIECE = 250
@@ -48,7 +49,7 @@ def complete(
         size += row.size
         chosen.append(ChosenPart(number=row.number, etag=row.etag, checksum=row.checksum))
         known.append((checksum, row.size))
-    whole = yield from _whole(upload, known)
+    whole = yield from _whole(upload, known, claim)
     _check(claim, whole, size)
     etag = composite_etag([part.etag for part in chosen])
     return Completion(chosen=tuple(chosen), etag=etag, size=size, checksum=whole)
@@ -68,7 +69,7 @@ def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
             "objects.checksum_not_combinable",
             f"the upload was not begun with a checksum of type {kind.value}, or a part lacks it",
         )
-    if claim.checksum.value != whole.value:
+    if not _matches(claim.checksum, whole):
         raise InvalidArgument(
             "objects.checksum_mismatch",
             f"the object's {kind.value} is not {claim.checksum.value}",
@@ -88,12 +89,20 @@ def _stored(part: CompletedPart, stored: Mapping[int, PartRow]) -> tuple[PartRow
     return row, known
 
 
-def _whole(upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]]) -> Work[Checksum | None]:
-    """The whole object's checksum, where the upload wanted one and every part has it."""
-    kind = upload.checksum_kind
+def _matches(claimed: Checksum, whole: Checksum) -> bool:
+    """A client may leave out the number of parts behind a composite checksum."""
+    return claimed.value in {whole.value, whole.value.partition("-")[0]}
+
+
+def _whole(upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]], claim: Claim) -> Work[Checksum | None]:
+    """The whole object's checksum, where the upload or else the claim names an algorithm that every part has."""
+    claimed = claim.checksum if upload.checksum_kind is None else None
+    kind = upload.checksum_kind if claimed is None else claimed.kind
     values = [(checksum.value, size) for checksum, size in known if checksum is not None and checksum.kind is kind]
     if kind is None or len(values) < len(known):
         return None
-    if upload.checksum_composite:
-        return composite(kind, [value for value, _ in values])
+    if upload.checksum_composite and kind not in FULL_OBJECT_ONLY:
+        whole = composite(kind, [value for value, _ in values])
+        if claimed is None or kind in COMPOSITE_ONLY or _matches(claimed, whole):
+            return whole
     return (yield from full_object(kind, values))

@@ -1,4 +1,4 @@
-"""The digests that travel with the bytes of S3: how to compute, name and compare them.
+"""The digests that travel with the bytes of S3: how to name and compare them.
 
 Source: AWS "Checking object integrity in Amazon S3". CRCs are big-endian before base64.
 """
@@ -7,72 +7,15 @@ from __future__ import annotations
 
 import base64
 import binascii
-import hashlib
-import zlib
-from collections.abc import Callable
-from typing import Protocol
 
-from dwd.base.checksum import crc32c
+from dwd.objects.core.hashers import Hasher, new_hasher
 from dwd.objects.values import ChecksumKind
-from dwd.runtime.files import Buffer
-from dwd.s3protocol import crc64
 
-DIGEST_BYTES = {
-    ChecksumKind.CRC32: 4,
-    ChecksumKind.CRC32C: 4,
-    ChecksumKind.CRC64NVME: 8,
-    ChecksumKind.SHA1: 20,
-    ChecksumKind.SHA256: 32,
-}
+__all__ = ["DIGEST_BYTES", "HEADER_OF", "KIND_OF_HEADER", "Hasher", "decode_digest", "encode_digest", "new_hasher"]
+
+DIGEST_BYTES = {kind: len(new_hasher(kind).digest()) for kind in ChecksumKind}
 HEADER_OF = {kind: f"x-amz-checksum-{kind.value.lower()}" for kind in ChecksumKind}
 KIND_OF_HEADER = {header: kind for kind, header in HEADER_OF.items()}
-FULL_OBJECT_ONLY = frozenset({ChecksumKind.CRC64NVME})
-COMPOSITE_ONLY = frozenset({ChecksumKind.SHA1, ChecksumKind.SHA256})
-
-
-class Hasher(Protocol):
-    """Anything that takes bytes and yields a digest; hashlib's objects are some."""
-
-    def update(self, data: Buffer, /) -> None: ...
-
-    def digest(self) -> bytes: ...
-
-
-class _Crc:
-    __slots__ = ("_size", "_step", "_value")
-
-    def __init__(self, step: Callable[[int, Buffer], int], size: int) -> None:
-        self._step = step
-        self._size = size
-        self._value = 0
-
-    def update(self, data: Buffer, /) -> None:
-        self._value = self._step(self._value, data)
-
-    def digest(self) -> bytes:
-        return self._value.to_bytes(self._size, "big")
-
-
-def _step_crc32(value: int, data: Buffer) -> int:
-    return zlib.crc32(data, value)
-
-
-def _step_crc32c(value: int, data: Buffer) -> int:
-    return crc32c(data, value)
-
-
-def new_hasher(kind: ChecksumKind) -> Hasher:
-    match kind:
-        case ChecksumKind.CRC32:
-            return _Crc(_step_crc32, 4)
-        case ChecksumKind.CRC32C:
-            return _Crc(_step_crc32c, 4)
-        case ChecksumKind.CRC64NVME:
-            return _Crc(crc64.update, 8)
-        case ChecksumKind.SHA1:
-            return hashlib.sha1(usedforsecurity=False)
-        case ChecksumKind.SHA256:
-            return hashlib.sha256()
 
 
 def encode_digest(digest: bytes) -> str:

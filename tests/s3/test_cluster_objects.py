@@ -17,7 +17,7 @@ from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
 from dwd.gateway import native_crc64
-from dwd.s3protocol import crc64
+from dwd.objects.core import crc64
 from tests.s3.clients import Clients
 from tests.s3.streaming import streaming_put
 

@@ -9,11 +9,12 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.objects.core.hashers import COMPOSITE_ONLY
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption
 from dwd.objects.values import BucketInfo, Checksum, ChecksumKind, ObjectInfo, PartInfo, Precondition, UploadInfo
 from dwd.runtime.files import Buffer
-from dwd.s3protocol.checksums import COMPOSITE_ONLY, encode_digest, new_hasher
+from dwd.s3protocol.checksums import encode_digest, new_hasher
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

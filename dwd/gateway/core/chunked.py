@@ -2,12 +2,13 @@
 
     hex-size [;chunk-signature=HEX] CRLF  data  CRLF     any number of times
     0        [;chunk-signature=HEX] CRLF                 the last chunk
-    [name:value CRLF]...  [x-amz-trailer-signature:HEX CRLF]  [CRLF]      trailers, where announced
+    [name:value [LF] CRLF]...  [x-amz-trailer-signature:HEX CRLF]  [CRLF]      trailers, where announced
 
 Invariants: decoding does not depend on how the bytes are cut into `feed` calls; no more than LINE_BYTES_MAX are ever
 held back; data comes out as views of what was fed; one `feed` reads at most CHUNKS_AHEAD chunks, and one more for each
 CHUNK_BYTES_MEAN that it is given.
-Hazard: clients differ on the CRLF that ends the whole; after the last trailer it may be there or not.
+Hazard: clients differ on the CRLF that ends the whole; after the last trailer it may be there or not. minio-go
+ends each trailer with LF, and all of them with one CRLF before their signature.
 Source: AWS "Signature calculations: transferring payload in multiple chunks": all chunks but the last have 8 KiB at
 least (InvalidChunkSizeError). Here only the mean counts, and an eighth of that is enough.
 """
@@ -70,6 +71,7 @@ class ChunkedDecoder:
         self._signature = ""
         self._credit = _CREDIT_MAX
         self._empty_lines = 0
+        self._after_line_feed = False
 
     def feed(self, data: bytes) -> list[Event]:
         """Raises InvalidArgument s3.incomplete_body for a malformed frame, s3.invalid_chunk_size for chunks that are
@@ -110,9 +112,16 @@ class ChunkedDecoder:
                 return end
             line = bytes(self._line)
             self._line.clear()
-        if not line.endswith(b"\r"):
+        if self._after_line_feed and line == b"\r":
+            self._after_line_feed = False
+        elif line.endswith(b"\r"):
+            self._after_line_feed = False
+            self._line_read(line[:-1], events)
+        elif self._state is _State.TRAILER:
+            self._after_line_feed = True
+            self._read_trailer(line)
+        else:
             raise _broken("a line does not end in CRLF")
-        self._line_read(line[:-1], events)
         return stop + 1
 
     def _line_read(self, line: bytes, events: list[Event]) -> None:

@@ -12,6 +12,10 @@ from dwd.base.passing import passing
 from dwd.objects.values import Checksum, ChecksumKind
 from dwd.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, KIND_OF_HEADER, decode_digest
 
+_CHECKSUM_HEADERS = frozenset(
+    {*KIND_OF_HEADER, "x-amz-trailer", "x-amz-sdk-checksum-algorithm", "x-amz-checksum-algorithm"}
+)
+
 
 @passing
 class Declared:
@@ -20,12 +24,9 @@ class Declared:
     md5: bytes | None = None
     kind: ChecksumKind | None = None
     digest: bytes | None = None
-    """None while it is still to come in a trailer, or with `kind` None."""
-
-    @property
-    def trailer(self) -> str:
-        """The trailer the digest comes in; empty when it does not."""
-        return HEADER_OF[self.kind] if self.kind is not None and self.digest is None else ""
+    """None where it comes in a trailer, or where the request only asks to have it computed."""
+    trailer: str = ""
+    """The trailer the digest comes in; empty when it does not."""
 
 
 def read_declared(headers: Mapping[str, str], *, own_checksum: bool = True) -> Declared:
@@ -39,9 +40,10 @@ def read_declared(headers: Mapping[str, str], *, own_checksum: bool = True) -> D
         md5 = decode_digest(text.strip(), 16)
         if md5 is None:
             raise InvalidArgument("s3.invalid_digest", "The Content-MD5 you specified is not valid.")
-    if not own_checksum:
+    if not own_checksum or _CHECKSUM_HEADERS.isdisjoint(headers):
         return Declared(md5=md5)
     kind, digest = _declared_checksum(headers)
+    trailer = HEADER_OF[kind] if kind is not None and digest is None else ""
     named = headers.get("x-amz-sdk-checksum-algorithm")
     if named is not None:
         wanted = parse_kind(named, "x-amz-sdk-checksum-algorithm")
@@ -55,17 +57,19 @@ def read_declared(headers: Mapping[str, str], *, own_checksum: bool = True) -> D
             raise InvalidArgument(
                 "s3.invalid_request", f"Value for x-amz-sdk-checksum-algorithm header is invalid: {named[:32]}"
             )
-    return Declared(md5=md5, kind=kind, digest=digest)
+        kind = wanted
+    if kind is None and (named := headers.get("x-amz-checksum-algorithm")):
+        kind = parse_kind(named, "x-amz-checksum-algorithm")
+    return Declared(md5=md5, kind=kind, digest=digest, trailer=trailer)
 
 
 def _declared_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bytes | None]:
     found: ChecksumKind | None = None
     digest: bytes | None = None
-    for name, kind in KIND_OF_HEADER.items():
-        text = headers.get(name)
-        if text is None:
-            continue
-        if found is not None:
+    if names := KIND_OF_HEADER.keys() & headers.keys():
+        name = names.pop()
+        kind, text = KIND_OF_HEADER[name], headers[name]
+        if names:
             raise InvalidArgument("s3.invalid_request", "Expecting a single x-amz-checksum- header")
         found, digest = kind, decode_digest(text.strip(), DIGEST_BYTES[kind])
         if digest is None:

@@ -16,6 +16,7 @@ from email.utils import collapse_rfc2231_value
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
+from dwd.s3protocol.xml_write import escape
 
 FIELDS_BYTES_MAX = 64 * KIB
 """Everything before the file's bytes."""
@@ -23,6 +24,7 @@ BOUNDARY_CHARACTERS_MAX = 70
 SEMICOLONS_MAX = 32
 """In one header. The time that the standard library takes to split it grows with their square."""
 FILE = "file"
+_FILENAME = "${filename}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,14 +32,14 @@ class Form:
     """What stands before the file. Names of fields are in lower case; of a repeated one the last counts."""
 
     fields: dict[str, str]
-    filename: str
+    """${filename} is expanded in them, so that a policy judges what will be stored."""
     content_type: str
     """Of the file's part; empty where it has none."""
 
     @property
     def key(self) -> str:
         """Of the object; empty where there is none."""
-        return self.fields.get("key", "").replace("${filename}", self.filename)
+        return self.fields.get("key", "")
 
 
 def boundary_of(content_type: str) -> bytes:
@@ -63,6 +65,7 @@ class FormReader:
         """Where the head of the part at the buffer's start ends; -1 while it is not there."""
         self._searched = 0
         self._seen = 0
+        self._in_preamble = True
         self.form: Form | None = None
         self.ended = False
 
@@ -76,14 +79,17 @@ class FormReader:
             self._read_fields()
             if self.form is None:
                 if self._seen > FIELDS_BYTES_MAX:
-                    raise InvalidArgument(
-                        "s3.form_too_large", "Your POST request fields preceding the upload file were too large."
-                    )
+                    raise _too_large()
                 return b""
         return self._take_file()
 
     def _read_fields(self) -> None:
         """Every whole part that is there, up to the file."""
+        if self._in_preamble:
+            if (start := self._find(self._delimiter, 0)) < 0:
+                return
+            del self._buffer[:start]
+            self._in_preamble = False
         while self.form is None:
             if self._head_end < 0:
                 self._head_end = self._find(b"\r\n\r\n", len(self._delimiter))
@@ -98,8 +104,7 @@ class FormReader:
                 del self._buffer[: head_end + 4]
                 filename = _parameter(head, "content-disposition", "filename").strip()
                 self.form = Form(
-                    fields=self._fields,
-                    filename=re.split(r"[/\\]", filename)[-1],
+                    fields=_expanded(self._fields, re.split(r"[/\\]", filename)[-1]),
                     content_type=head.get("content-type", ""),
                 )
                 return
@@ -140,6 +145,20 @@ class FormReader:
         taken = bytes(self._buffer[:end])
         del self._buffer[:end]
         return taken
+
+
+def _expanded(fields: dict[str, str], filename: str) -> dict[str, str]:
+    """Puts the file's name into the fields. Raises InvalidArgument s3.form_too_large."""
+    if sum(value.count(_FILENAME) for value in fields.values()) * len(filename) > FIELDS_BYTES_MAX:
+        raise _too_large()
+    return {
+        name: value.replace(_FILENAME, escape(filename) if name == "tagging" else filename)
+        for name, value in fields.items()
+    }
+
+
+def _too_large() -> InvalidArgument:
+    return InvalidArgument("s3.form_too_large", "Your POST request fields preceding the upload file were too large.")
 
 
 def _parameter(head: Message, header: str, name: str) -> str:

@@ -16,14 +16,9 @@ from dwd.gateway.core.documents import checksum_elements, checksum_tag, etag_ele
 from dwd.gateway.core.listing import name_writer, prefixes
 from dwd.gateway.core.parameters import PART_NUMBER_MAX, page_limit, part_number, wants_url_encoding
 from dwd.gateway.core.storage_classes import class_element
+from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.values import Checksum, ChecksumKind, CompletedPart, PartPage, UploadInfo, UploadPage
-from dwd.s3protocol.checksums import (
-    COMPOSITE_ONLY,
-    DIGEST_BYTES,
-    FULL_OBJECT_ONLY,
-    KIND_OF_HEADER,
-    decode_digest,
-)
+from dwd.s3protocol.checksums import DIGEST_BYTES, KIND_OF_HEADER, decode_digest
 from dwd.s3protocol.dates import iso_date
 from dwd.s3protocol.xml_read import Element, children, malformed, parse_document, texts_of
 from dwd.s3protocol.xml_write import document, element, escape, rows
@@ -31,6 +26,7 @@ from dwd.s3protocol.xml_write import document, element, escape, rows
 DOCUMENT_BYTES_MAX = 4 * 1024 * 1024
 _PARTS_A_PIECE = 200
 _NO_CHECKSUM = (None, True)
+_KIND_OF_TAG = {checksum_tag(kind): kind for kind in ChecksumKind}
 
 
 def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
@@ -54,11 +50,12 @@ def _completed_part(part: Element) -> CompletedPart:
     if number is None or etag is None:
         raise malformed("a Part without PartNumber or ETag")
     checksum = None
-    for kind in ChecksumKind:
-        value = said.get(checksum_tag(kind))
-        if value is not None:
-            checksum = Checksum(kind=kind, value=value.strip())
-    return CompletedPart(number=part_number(number.strip()), etag=etag.strip().strip('"'), checksum=checksum)
+    for tag, text in said.items():
+        if tag in _KIND_OF_TAG and (value := text.strip()):
+            if checksum is not None:
+                raise malformed("a Part with more than one checksum")
+            checksum = Checksum(kind=_KIND_OF_TAG[tag], value=value)
+    return CompletedPart(number=part_number(number), etag=etag.strip().strip('"'), checksum=checksum)
 
 
 def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bool]:
@@ -82,7 +79,9 @@ def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bo
 
 
 def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
-    """The whole object's checksum that Complete claims. Raises InvalidArgument s3.bad_digest."""
+    """The whole object's checksum that Complete claims. Raises InvalidArgument s3.bad_digest, s3.invalid_request."""
+    if len(KIND_OF_HEADER.keys() & headers.keys()) > 1:
+        raise InvalidArgument("s3.invalid_request", "Expecting a single x-amz-checksum- header")
     for name, kind in KIND_OF_HEADER.items():
         text = headers.get(name)
         if text is None:

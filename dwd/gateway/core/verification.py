@@ -18,8 +18,9 @@ from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.passing import passing
 from dwd.gateway.core.chunked import ChunkData, ChunkEnd, Event
 from dwd.gateway.core.payload import Framing, PayloadPlan
+from dwd.objects.core.hashers import Hasher, new_hasher
 from dwd.objects.values import Checksum
-from dwd.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, Hasher, decode_digest, encode_digest, new_hasher
+from dwd.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, decode_digest, encode_digest
 from dwd.s3protocol.signing import signature
 
 _EMPTY_SHA256 = hashlib.sha256().hexdigest()
@@ -94,6 +95,9 @@ class Verifier:
             raise InvalidArgument("s3.bad_digest", "The Content-MD5 you specified did not match what we received.")
         if plan.trailers and self._signing is not None:
             self._check_trailers(self._signing, trailers)
+        for name in trailers:
+            if name.startswith("x-amz-checksum-") and name != plan.declared.trailer:
+                raise InvalidArgument("s3.malformed_trailer", f"Announce the trailer {name[:64]} in x-amz-trailer.")
         if self._kind is not None:
             self._check_kind(self._kind, trailers)
 
@@ -119,14 +123,14 @@ class Verifier:
         if kind is None:
             return
         name = HEADER_OF[kind]
-        if declared is None:
+        if self._plan.declared.trailer:
             if name not in trailers:
                 raise InvalidArgument("s3.malformed_trailer", f"The announced trailer {name} did not come.")
             declared = decode_digest(trailers[name], DIGEST_BYTES[kind])
             if declared is None:
                 raise InvalidArgument("s3.invalid_request", f"Value for {name} trailing header is invalid.")
         digest = hasher.digest()
-        if digest != declared:
+        if declared is not None and digest != declared:
             raise InvalidArgument(
                 "s3.bad_digest", f"The {kind.value} you specified did not match the calculated checksum."
             )

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from urllib.parse import urlencode, urlsplit
 
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.access_lists import read_acl_headers
-from dwd.gateway.core.declared import read_declared
+from dwd.gateway.core.declared import checksum_headers, read_declared
 from dwd.gateway.core.documents import etag_element
 from dwd.gateway.core.encryption import encryption_headers, wanted_encryption
 from dwd.gateway.core.forms import FIELDS_BYTES_MAX, Form, boundary_of
+from dwd.gateway.core.locations import redirect_url
 from dwd.gateway.core.object_headers import check_offered
 from dwd.gateway.core.payload import Framing, PayloadPlan, plan_payload
 from dwd.gateway.core.post_policy import judge_policy
@@ -27,7 +27,6 @@ from dwd.objects.authorisation import EXPECTED_OWNER
 from dwd.objects.core.names import KEY
 from dwd.objects.values import Caller, ObjectInfo
 from dwd.runtime.turns import in_turns
-from dwd.s3protocol.encoding import encode
 from dwd.s3protocol.signing import UNSIGNED_PAYLOAD
 from dwd.s3protocol.xml_write import document, element
 
@@ -35,6 +34,7 @@ _HEADERS = (
     "cache-control",
     "content-disposition",
     "content-encoding",
+    "content-language",
     "content-md5",
     "content-type",
     "expires",
@@ -105,14 +105,14 @@ def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
     """As the form wants it: a redirect, a document, or nothing."""
     headers = {
         "ETag": f'"{info.etag}"',
-        "Location": f"/{info.bucket}/{encode(info.key, keep='/')}",
+        "Location": exchange.url_of(info.key),
+        **(checksum_headers(info.checksum) if info.checksum is not None else {}),
         **encryption_headers(info.encryption, exchange.head.headers),
         **written_headers(info.version),
     }
     target = form.fields.get("success_action_redirect") or form.fields.get("redirect", "")
-    if urlsplit(target).scheme in {"http", "https"} and target.isprintable() and target.isascii():
-        told = urlencode({"bucket": info.bucket, "key": info.key, "etag": f'"{info.etag}"'})
-        return Reply(status=303, headers={**headers, "Location": f"{target}{'&' if '?' in target else '?'}{told}"})
+    if onward := redirect_url(target, {"bucket": info.bucket, "key": info.key, "etag": headers["ETag"]}):
+        return Reply(status=303, headers={**headers, "Location": onward})
     status = _STATUSES.get(form.fields.get("success_action_status", ""), 204)
     if status != 201:
         return Reply(status=status, headers=headers)

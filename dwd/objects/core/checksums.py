@@ -11,14 +11,11 @@ from __future__ import annotations
 
 import base64
 import binascii
-import hashlib
-import zlib
-from collections.abc import Callable, Sequence
-
-import google_crc32c
+from collections.abc import Sequence
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
+from dwd.objects.core.hashers import new_hasher
 from dwd.objects.values import Checksum, ChecksumKind
 
 _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
@@ -27,10 +24,6 @@ _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
     ChecksumKind.CRC64NVME: (64, 0x9A6C9329AC4BC9B5),
 }
 """Width in bits and reflected polynomial."""
-_NATIVE: dict[ChecksumKind, Callable[[bytes], int]] = {
-    ChecksumKind.CRC32: zlib.crc32,
-    ChecksumKind.CRC32C: google_crc32c.value,
-}
 PARTS_A_PIECE = 50
 """CRCs combined in one piece of work, each of which takes up to 0.1 ms."""
 _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}
@@ -64,14 +57,9 @@ def parse_wanted(text: str) -> tuple[ChecksumKind | None, bool]:
 
 def composite(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
     """Compute the composite checksum of parts whose checksums are `parts` (base64)."""
-    raw = b"".join(_raw(part) for part in parts)
-    if kind in _POLYNOMIALS:
-        width, polynomial = _POLYNOMIALS[kind]
-        native = _NATIVE.get(kind)
-        value = _crc(raw, width, polynomial) if native is None else native(raw)
-        digest = value.to_bytes(width // 8)
-    else:
-        digest = hashlib.new(kind.value.lower(), raw, usedforsecurity=False).digest()
+    hasher = new_hasher(kind)
+    hasher.update(b"".join(_raw(part) for part in parts))
+    digest = hasher.digest()
     return Checksum(kind=kind, value=f"{base64.b64encode(digest).decode()}-{len(parts)}", composite=True)
 
 
@@ -99,17 +87,6 @@ def _raw(text: str) -> bytes:
         return base64.b64decode(text, validate=True)
     except binascii.Error as error:
         raise InvalidArgument("objects.invalid_part", f"not a base64 checksum: {text[:40]!r}") from error
-
-
-def _crc(data: bytes, width: int, polynomial: int) -> int:
-    """Compute a CRC bit by bit, of a few dozen bytes; bulk data never comes here."""
-    mask = (1 << width) - 1
-    value = mask
-    for byte in data:
-        value ^= byte
-        for _ in range(8):
-            value = (value >> 1) ^ (polynomial if value & 1 else 0)
-    return value ^ mask
 
 
 def _shift(kind: ChecksumKind, value: int, length: int) -> int:

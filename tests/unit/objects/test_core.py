@@ -21,11 +21,11 @@ from dwd.objects.core.checksums import (
     parse_wanted,
     wanted_text,
 )
+from dwd.objects.core.crc64 import table_update
 from dwd.objects.core.cutter import Cutter
 from dwd.objects.core.headers import decode_headers, encode_headers, initiator_of
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
 from dwd.objects.values import ChecksumKind, ObjectHeaders
-from dwd.s3protocol.crc64 import table_update
 
 
 @given(st.lists(st.binary(max_size=50), max_size=20), st.integers(1, 16))

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.gateway.native_crc64 import native_update
-from dwd.s3protocol import crc64
+from dwd.objects.core import crc64
 
 CHECK = 0xAE8B14860A799888
 NATIVE = native_update() or crc64.table_update
