@@ -28,7 +28,7 @@ class FormFile:
             while self._reader.form is None:
                 data = await self._source.read()
                 if not data:
-                    raise InvalidArgument("s3.invalid_argument", "POST requires exactly one file upload per request.")
+                    raise self._reader.missing_file()
                 self._first = self._reader.feed(data)
         return self._reader.form
 

@@ -83,6 +83,12 @@ class FormReader:
                 return b""
         return self._take_file()
 
+    def missing_file(self) -> InvalidArgument:
+        """Returns the error for a body that has ended before its file began."""
+        if self._in_preamble and self._seen:
+            return _malformed()
+        return InvalidArgument("s3.invalid_argument", "POST requires exactly one file upload per request.")
+
     def _read_fields(self) -> None:
         """Every whole part that is there, up to the file."""
         if self._in_preamble:

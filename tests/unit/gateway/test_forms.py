@@ -48,7 +48,6 @@ def test_form_is_the_same_however_it_is_cut(content: bytes, cuts: list[int]) -> 
 @pytest.mark.parametrize(
     ("data", "code"),
     [
-        (b"nonsense\r\n\r\n" + b"x" * 100, "s3.malformed_form"),
         (b"--XyZ\r\nno header\r\n\r\n", "s3.malformed_form"),
         (form({"key": "k", "long": "v" * FIELDS_BYTES_MAX}, b""), None),
         (b'--XyZ\r\nContent-Disposition: form-data; name="a"\r\n\r\n' + b"v" * FIELDS_BYTES_MAX, "s3.form_too_large"),
@@ -62,6 +61,12 @@ def test_form_that_is_none_is_refused(data: bytes, code: str | None) -> None:
     with pytest.raises(InvalidArgument) as caught:
         reader.feed(data)
     assert caught.value.code == code
+
+
+def test_form_is_malformed_when_it_ends_without_any_boundary() -> None:
+    reader = FormReader(b"XyZ")
+    reader.feed(b"nonsense\r\n\r\n" + b"x" * 100)
+    assert reader.missing_file().code == "s3.malformed_form"
 
 
 FOREIGN = "multipart/form-data; boundary=a; é=\udcff"
