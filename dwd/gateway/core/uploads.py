@@ -53,7 +53,7 @@ def _completed_part(part: Element) -> CompletedPart:
     for tag, text in said.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
             if checksum is not None:
-                raise malformed("a Part with more than one checksum")
+                raise InvalidArgument("s3.invalid_request", "Give each Part one checksum, of the upload's algorithm.")
             checksum = Checksum(kind=_KIND_OF_TAG[tag], value=value)
     return CompletedPart(number=part_number(number), etag=etag.strip().strip('"'), checksum=checksum)
 
