@@ -81,10 +81,12 @@ def _stored(part: CompletedPart, stored: Mapping[int, PartRow]) -> tuple[PartRow
     """The row the client means and its checksum."""
     row = stored.get(part.number)
     known = parse_checksum(row.checksum) if row is not None else None
-    differs = part.checksum is not None and known is not None and part.checksum.value != known.value
+    differs = part.checksum is not None and part.checksum != known
     if row is None or row.etag != part.etag or differs:
         raise InvalidArgument(
-            "objects.invalid_part", f"part {part.number} was not uploaded, or not with this etag", part=part.number
+            "objects.invalid_part",
+            f"part {part.number} was not uploaded, or not with this etag and checksum",
+            part=part.number,
         )
     return row, known
 
