@@ -89,6 +89,7 @@ class UploadBody:
         self._length = plan.length
         self.bytes_max = PUT_BYTES_MAX if plan.length is None else plan.length
         """What may come, to plan for."""
+        self.checksum_kind = plan.declared.kind
         self._verifier = Verifier(plan, signing)
         self._executor = executor
         self._signed = plan.framing is Framing.CHUNKED_SIGNED

@@ -8,6 +8,7 @@ from __future__ import annotations
 from urllib.parse import quote, urlencode
 
 from dwd.base.errors import Conflict, DwError
+from dwd.gateway.core.locations import object_path
 from dwd.gateway.exchange import Exchange
 
 _SERVED_ELSEWHERE = frozenset({"geo.bucket_elsewhere", "geo.region_closed", "geo.region_removed"})
@@ -22,7 +23,7 @@ def redirection(exchange: Exchange, error: DwError) -> Conflict | None:
         return None  # the latter is about the source of a copy, which the other region may lack too
     if not (url := exchange.objects.serving_url(head.bucket)):
         return None
-    path = quote(f"/{head.bucket}/{head.key}" if head.key else f"/{head.bucket}")
+    path = object_path(head.bucket, head.key)
     public = [one for one in head.pairs if one[0] not in _SIGNATURES and not one[0].lower().endswith("customer-key")]
     query = urlencode(public, quote_via=quote)
     return Conflict(

@@ -61,6 +61,9 @@ def _check(claim: Claim, whole: Checksum | None, size: int) -> None:
     """
     if claim.size not in {None, size}:
         raise InvalidArgument("objects.size_mismatch", f"the parts have {size} bytes, not {claim.size}", size=size)
+    if whole is not None and claim.checksum_composite not in {None, whole.composite}:
+        kept = "COMPOSITE" if whole.composite else "FULL_OBJECT"
+        raise InvalidArgument("objects.checksum_mismatch", f"complete the upload with its own checksum type, {kept}")
     if claim.checksum is None:
         return
     kind = claim.checksum.kind

@@ -14,6 +14,7 @@ from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import visit
+from dwd.objects.checksumming import require_storable, with_checksum
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.names import NEW_KEY
@@ -81,8 +82,7 @@ async def copy(
     """Raises NotFound objects.no_such_key, Conflict objects.precondition_failed, InvalidArgument objects.too_large
     and for a key S3 does not allow.
 
-    The source's checksum is kept; one of another kind that the client asks for is refused where it would have to be
-    computed over shared blocks, so such a copy moves the bytes.
+    The source's checksum algorithm is kept unless the client names another. A new checksum moves the bytes.
     """
     NEW_KEY.check(key)
     reader = await open_object(
@@ -102,16 +102,16 @@ async def copy(
     row, kept = at.row, headers(reader.info.headers)
     at.require(Action.PUT_OBJECT, key)
     looked_at = await judge_copy(context, row, key, kept, reader.info.size, deadline=deadline)
-    same_kind = checksum is None or (reader.info.checksum is not None and reader.info.checksum.kind is checksum)
+    require_storable(context, checksum)
+    kind, reusable = _checksum_plan(reader.info.checksum, checksum)
     # Where nothing else changes, it is to be encrypted anew.
     onto_itself = (source.bucket, source.key) == (bucket, key) and _says_the_same(kept, reader.info.headers)
-    alike = same_kind and kept.storage_class == reader.info.headers.storage_class
+    alike = (checksum is None or reusable) and kept.storage_class == reader.info.headers.storage_class
     if alike and not (looked_at or onto_itself) and _shareable(context, source, row, key, reader, encryption):
         admitted = await admit(context, at, key, kept, acl, encryption, deadline=deadline)
         if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
             return shared
-    whole = reader.info.checksum if same_kind and not _is_composite(reader.info.checksum) else None
-    body = ReaderBody(reader, whole)
+    body = ReaderBody(reader, reusable) if reusable else with_checksum(context, ReaderBody(reader, None), kind)
     return await put(
         context,
         caller,
@@ -191,6 +191,13 @@ def _says_the_same(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
     return replace(wanted, kms=None) == as_copied(source)
 
 
+def _checksum_plan(had: Checksum | None, asked: ChecksumKind | None) -> tuple[ChecksumKind | None, Checksum | None]:
+    """Returns the algorithm of a copy, and the source's checksum if that holds for the copy too."""
+    if had is None or asked not in {None, had.kind}:
+        return asked, None
+    return had.kind, None if had.composite else had
+
+
 def _shareable(
     context: Context, source: CopySource, row: BucketRow, key: str, reader: Reader, wanted: Encryption | None
 ) -> bool:
@@ -261,7 +268,3 @@ async def _share(
         modified_unix_ms=stamp_ms(receipt.stamp),
         version=version_name(receipt.count),
     )
-
-
-def _is_composite(checksum: Checksum | None) -> bool:
-    return checksum is not None and checksum.composite

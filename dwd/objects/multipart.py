@@ -19,10 +19,11 @@ from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.meta.core.shard.upload_queries import FindCompleted, GetUpload, ListParts
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
 from dwd.objects.authorisation import bucket_for, visit
+from dwd.objects.checksumming import require_storable, storable, with_checksum
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
 from dwd.objects.context import Context, lock_for, propose
-from dwd.objects.core.checksums import checksum_text, parse_checksum, wanted_text
+from dwd.objects.core.checksums import checksum_text, parse_checksum, parse_wanted, wanted_text
 from dwd.objects.core.etags import composite_etag
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY
@@ -85,6 +86,7 @@ async def create_upload(
     protection = protect(context.keys, row, key, encryption, headers)
     sealing = protection.sealing()
     encoded = kept_headers(context, headers, initiator=at.initiator(headers))
+    require_storable(context, checksum_kind)
     wanted = wanted_text(checksum_kind, composite=checksum_composite)
     receipt = await propose(
         context,
@@ -137,8 +139,9 @@ async def put_part(
     said = decode_headers(begun.headers)
     level, target = packing_level(row, said), Target(row, key, said.storage_class)
     upload = Upload(context, target, lambda: unsealer.packer(level, salt), inline=False, deadline=deadline)
+    body = with_checksum(context, body, parse_wanted(begun.checksum)[0])
     stored = await upload.run(screened_part(context, begun, body))
-    checksum = body.checksum()
+    checksum = storable(context, body.checksum())
     staged = stored.staged or context.meta.random_id()
 
     def command(now: BucketRow) -> commands.PutPart:

@@ -9,6 +9,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
 from dwd.objects.at_rest import Protection, protect
 from dwd.objects.authorisation import visit
+from dwd.objects.checksumming import storable
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
@@ -50,7 +51,7 @@ async def put(
     target = Target(row, key, headers.storage_class)
     upload = Upload(context, target, protection.packer, bundler=context.bundler, deadline=deadline)
     stored = await upload.run(body)
-    checksum, (inline, sealing) = body.checksum(), protection.seal(stored.inline)
+    checksum, (inline, sealing) = storable(context, body.checksum()), protection.seal(stored.inline)
 
     def command(row: BucketRow) -> commands.PutObject:
         return commands.PutObject(

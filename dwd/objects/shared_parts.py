@@ -41,11 +41,11 @@ async def share_part(
     """Makes a part of a range that passed `can_share`. Raises as `put_part` does.
 
     Returns None where the bytes have to be written after all: the upload is sealed, screened or has a storage
-    class, the source changed meanwhile, or the shard does not know extents yet.
+    class or a checksum, the source changed meanwhile, or the shard does not know extents yet.
     """
     row, begun = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
     headers = decode_headers(begun.headers)
-    if begun.sealing or headers.storage_class or is_screened(context, row.name, key, headers):
+    if begun.sealing or begun.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
         return None
     size = source.range.end - source.range.start
     await context.quotas.admit_part(row, size, deadline=deadline)

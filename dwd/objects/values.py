@@ -79,6 +79,11 @@ class ChecksumKind(Enum):
     CRC64NVME = "CRC64NVME"
     SHA1 = "SHA1"
     SHA256 = "SHA256"
+    SHA512 = "SHA512"
+    MD5 = "MD5"
+    XXHASH64 = "XXHASH64"
+    XXHASH3 = "XXHASH3"
+    XXHASH128 = "XXHASH128"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -274,6 +279,7 @@ class Claim:
     """What a client says of the object that its parts become. What it does not say is not checked."""
 
     checksum: Checksum | None = None
+    checksum_composite: bool | None = None
     size: int | None = None
     customer_key: bytes = field(default=b"", repr=False)
 

@@ -1,7 +1,8 @@
 """Which operation a request asks for: method, level (service, bucket, object) and sub-resource.
 
-Invariants: a sub-resource that is not known here is refused (s3.not_implemented): answering `GET /b?newthing` with a
-listing would be a wrong success. Parameters with a value that are not sub-resources are ignored, as AWS does.
+Invariants: a sub-resource that is not offered is refused (s3.not_implemented), whatever stands beside it. Other
+parameters are ignored, as AWS does.
+Hazard: a sub-resource that is missing here is taken for the plain operation. A test compares them with botocore's.
 """
 
 from __future__ import annotations
@@ -114,6 +115,7 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
         "tagging",
         "inventory",
         "lifecycle",
+        "metadataAnnotationTable",
         "metadataConfiguration",
         "metadataInventoryTable",
         "metadataJournalTable",
@@ -135,6 +137,20 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
         "versions",
     }
 )
+_EXTENSIONS = frozenset(
+    {
+        "append",
+        "events",
+        "mdsearch",
+        "replication-check",
+        "replication-metrics",
+        "replication-reset",
+        "replication-reset-status",
+        "symlink",
+        "usage",
+    }
+)
+"""Sub-resources of other vendors. An append that is taken for a PUT would replace the object."""
 
 _SERVICE = {("GET", ""): Operation.LIST_BUCKETS}
 _BUCKET = {
@@ -227,56 +243,24 @@ def route(head: RequestHead) -> Operation:
 
 
 def sub_resource(head: RequestHead) -> str:
-    """The sub-resource named in the query; empty for none. An upload's id goes before its part's number."""
+    """The sub-resource named in the query; empty for none. One that is not offered goes first, then an upload's id."""
+    table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
     found = ""
     for name, value in head.query.items():
-        if name in SUB_RESOURCES:
+        if name == "partNumber":
+            found = found or name
+        elif name in SUB_RESOURCES:
+            if (head.method, name) not in table:
+                return name
             if found != "uploadId":
                 found = name
-        elif name == "versionId":
-            if not value:
-                raise InvalidArgument(
-                    "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
-                )
-        elif not value and name not in _VALUELESS:
+        elif name in _EXTENSIONS and not (head.key and head.method in {"GET", "HEAD"}):
+            return name
+        elif name == "versionId" and not value:
             raise InvalidArgument(
-                "s3.not_implemented",
-                "A parameter you provided implies functionality that is not implemented",
-                parameter=name[:64],
+                "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
             )
     return found
-
-
-_VALUELESS = frozenset(
-    {
-        "prefix",
-        "delimiter",
-        "marker",
-        "max-keys",
-        "encoding-type",
-        "list-type",
-        "start-after",
-        "continuation-token",
-        "fetch-owner",
-        "key-marker",
-        "version-id-marker",
-        "upload-id-marker",
-        "max-uploads",
-        "max-parts",
-        "part-number-marker",
-        "response-content-type",
-        "response-content-language",
-        "response-expires",
-        "response-cache-control",
-        "response-content-disposition",
-        "response-content-encoding",
-        "x-id",
-        "X-Amz-Security-Token",
-        "max-buckets",
-        "bucket-region",
-        "allow-unordered",
-    }
-)
 
 
 def _refusal(head: RequestHead, table: dict[tuple[str, str], Operation], resource: str) -> InvalidArgument:

@@ -67,15 +67,21 @@ def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bo
             raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type needs x-amz-checksum-algorithm beside it.")
         return _NO_CHECKSUM
     kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
-    if wanted not in {"", "COMPOSITE", "FULL_OBJECT"}:
-        raise InvalidArgument("s3.invalid_request", "Value for x-amz-checksum-type header is invalid.")
-    composite = kind not in FULL_OBJECT_ONLY if not wanted else wanted == "COMPOSITE"
+    composite = bool(claims_composite(headers)) if wanted else kind not in FULL_OBJECT_ONLY
     if (composite and kind in FULL_OBJECT_ONLY) or (not composite and kind in COMPOSITE_ONLY):
         raise InvalidArgument(
             "s3.invalid_request",
             f"The {wanted} checksum type cannot be used with the {kind.value} checksum algorithm.",
         )
     return kind, composite
+
+
+def claims_composite(headers: Mapping[str, str]) -> bool | None:
+    """Reads x-amz-checksum-type; None where it is absent. Raises InvalidArgument s3.invalid_request."""
+    wanted = headers.get("x-amz-checksum-type", "").upper()
+    if wanted not in {"", "COMPOSITE", "FULL_OBJECT"}:
+        raise InvalidArgument("s3.invalid_request", "Value for x-amz-checksum-type header is invalid.")
+    return wanted == "COMPOSITE" if wanted else None
 
 
 def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:

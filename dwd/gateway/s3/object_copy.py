@@ -25,13 +25,13 @@ async def handle(exchange: Exchange) -> Reply:
     encryption = await encryption_of(exchange)
     replace = replaces_metadata(head.headers)
     onto_itself = (source.bucket, source.key) == (head.bucket, head.key) and not source.version
-    if not replace and encryption is None and onto_itself and HEADER not in head.headers:
+    algorithm = head.headers.get("x-amz-checksum-algorithm")
+    if not (replace or algorithm) and encryption is None and onto_itself and HEADER not in head.headers:
         raise InvalidArgument(
             "s3.invalid_request",
             "This copy request is illegal because it is trying to copy an object to itself without changing the "
             "object's metadata, storage class, website redirect location or encryption attributes.",
         )
-    algorithm = head.headers.get("x-amz-checksum-algorithm")
     async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
         info = await exchange.objects.copy(
             exchange.caller,

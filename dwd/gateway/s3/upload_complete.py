@@ -7,11 +7,10 @@ from dwd.gateway.core.documents import completed
 from dwd.gateway.core.encryption import customer_key, encryption_headers
 from dwd.gateway.core.lifecycle import expiry_headers
 from dwd.gateway.core.parameters import object_size
-from dwd.gateway.core.uploads import DOCUMENT_BYTES_MAX, completion_checksum, read_completion
+from dwd.gateway.core.uploads import DOCUMENT_BYTES_MAX, claims_composite, completion_checksum, read_completion
 from dwd.gateway.core.versions import written_headers
 from dwd.gateway.exchange import Exchange, Reply, xml_reply
 from dwd.objects.values import Claim
-from dwd.s3protocol.encoding import encode
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -26,17 +25,16 @@ async def handle(exchange: Exchange) -> Reply:
         parts,
         claim=Claim(
             checksum=completion_checksum(head.headers),
+            checksum_composite=claims_composite(head.headers),
             size=object_size(head.headers),
             customer_key=customer_key(head.headers, secure=exchange.secure),
         ),
         precondition=write_precondition(head.headers),
         deadline=exchange.deadline(),
     )
-    scheme = "http" if exchange.options.tls is None else "https"
-    location = f"{scheme}://{head.headers.get('host', '')}/{head.bucket}/{encode(head.key, keep='/')}"
     headers = {
         **encryption_headers(info.encryption, {}, info.headers.kms),
         **written_headers(info.version),
         **expiry_headers(exchange.objects.expiry(info)),
     }
-    return xml_reply(completed(location, info), headers)
+    return xml_reply(completed(exchange.url_of(head.key), info), headers)

@@ -3,6 +3,9 @@
 Text: "KIND:base64", where a composite one ends in "-N" (N parts), as S3 shows it. A composite checksum is the hash of
 the parts' raw checksums one after another. A full-object CRC is combined from the parts' CRCs and lengths.
 
+Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run it. So
+the newer algorithms are wrapped as "SHA256:KIND:base64-1". That looks composite there, and clients do not verify it.
+
 Source: Amazon S3 User Guide, "Checking object integrity"; CRC combination as in zlib's crc32_combine: appending n bytes
 multiplies the CRC by x^(8n) modulo the polynomial, found by squaring matrices over GF(2).
 """
@@ -18,6 +21,10 @@ from dwd.base.work import Work
 from dwd.objects.core.hashers import new_hasher
 from dwd.objects.values import Checksum, ChecksumKind
 
+NEWER_KINDS = frozenset(
+    {ChecksumKind.SHA512, ChecksumKind.MD5, ChecksumKind.XXHASH64, ChecksumKind.XXHASH3, ChecksumKind.XXHASH128}
+)
+NEWER_KINDS_VERSION = 19
 _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
     ChecksumKind.CRC32: (32, 0xEDB88320),
     ChecksumKind.CRC32C: (32, 0x82F63B78),
@@ -31,7 +38,10 @@ _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}
 
 def checksum_text(checksum: Checksum | None) -> str:
     """Write a checksum as metadata keeps it; "" for none."""
-    return f"{checksum.kind.value}:{checksum.value}" if checksum is not None else ""
+    if checksum is None:
+        return ""
+    text = f"{checksum.kind.value}:{checksum.value}"
+    return f"SHA256:{text}-1" if checksum.kind in NEWER_KINDS else text
 
 
 def parse_checksum(text: str) -> Checksum | None:
@@ -39,6 +49,8 @@ def parse_checksum(text: str) -> Checksum | None:
     if not text:
         return None
     kind, _, value = text.partition(":")
+    if ":" in value:
+        kind, _, value = value.removesuffix("-1").partition(":")
     return Checksum(kind=ChecksumKind(kind), value=value, composite="-" in value)
 
 

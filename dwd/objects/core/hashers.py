@@ -8,7 +8,10 @@ from __future__ import annotations
 import hashlib
 import zlib
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
+
+import xxhash
 
 from dwd.base.checksum import crc32c
 from dwd.objects.core import crc64
@@ -16,7 +19,7 @@ from dwd.objects.values import ChecksumKind
 from dwd.runtime.files import Buffer
 
 FULL_OBJECT_ONLY = frozenset({ChecksumKind.CRC64NVME})
-COMPOSITE_ONLY = frozenset({ChecksumKind.SHA1, ChecksumKind.SHA256})
+COMPOSITE_ONLY = frozenset(ChecksumKind) - {ChecksumKind.CRC32, ChecksumKind.CRC32C, ChecksumKind.CRC64NVME}
 
 
 class Hasher(Protocol):
@@ -50,15 +53,19 @@ def _step_crc32c(value: int, data: Buffer) -> int:
     return crc32c(data, value)
 
 
+_HASHERS: dict[ChecksumKind, Callable[[], Hasher]] = {
+    ChecksumKind.CRC32: partial(_Crc, _step_crc32, 4),
+    ChecksumKind.CRC32C: partial(_Crc, _step_crc32c, 4),
+    ChecksumKind.CRC64NVME: partial(_Crc, crc64.update, 8),
+    ChecksumKind.SHA1: lambda: hashlib.sha1(usedforsecurity=False),
+    ChecksumKind.SHA256: hashlib.sha256,
+    ChecksumKind.SHA512: hashlib.sha512,
+    ChecksumKind.MD5: lambda: hashlib.md5(usedforsecurity=False),
+    ChecksumKind.XXHASH64: xxhash.xxh64,
+    ChecksumKind.XXHASH3: xxhash.xxh3_64,
+    ChecksumKind.XXHASH128: xxhash.xxh3_128,
+}
+
+
 def new_hasher(kind: ChecksumKind) -> Hasher:
-    match kind:
-        case ChecksumKind.CRC32:
-            return _Crc(_step_crc32, 4)
-        case ChecksumKind.CRC32C:
-            return _Crc(_step_crc32c, 4)
-        case ChecksumKind.CRC64NVME:
-            return _Crc(crc64.update, 8)
-        case ChecksumKind.SHA1:
-            return hashlib.sha1(usedforsecurity=False)
-        case ChecksumKind.SHA256:
-            return hashlib.sha256()
+    return _HASHERS[kind]()

@@ -147,14 +147,12 @@ async def test_checksum_of_every_kind_is_checked_and_kept_when_declared(kind: Ch
         ChecksumKind.CRC32: "y/Q5Jg==",
         ChecksumKind.CRC32C: "4waSgw==",
         ChecksumKind.CRC64NVME: "rosUhgp5mIg=",
-        ChecksumKind.SHA1: "98O8HYCOBHMqS5q7Y6f9u5rlKDw=",
-        ChecksumKind.SHA256: "FeKw06L5sZPjw3Zul+WX5jR7E4tUc+VU8e0d1MA7Hm0=",
+        ChecksumKind.XXHASH64: "jLhB20DmroM=",
+        ChecksumKind.XXHASH3: "ctyxi2ehff8=",
+        ChecksumKind.XXHASH128: "MxGUd+3l3NXpcWQnaB1YYA==",
     }
     data = b"123456789"
-    value = {
-        ChecksumKind.SHA1: base64.b64encode(hashlib.sha1(data).digest()).decode(),
-        ChecksumKind.SHA256: base64.b64encode(hashlib.sha256(data).digest()).decode(),
-    }.get(kind, known[kind])
+    value = known.get(kind) or base64.b64encode(hashlib.new(kind.value.lower(), data).digest()).decode()
     headers = {"content-length": "9", f"x-amz-checksum-{kind.value.lower()}": value}
     _, _, checksum = await read(data, headers)
     assert checksum == Checksum(kind=kind, value=value)

@@ -176,7 +176,7 @@ def test_operation_is_a_copy_when_a_source_is_named() -> None:
         ("PUT", "/b?inventory", "s3.not_implemented"),
         ("PUT", "/b/k?torrent", "s3.not_implemented"),
         ("GET", "/b?analytics", "s3.not_implemented"),
-        ("GET", "/b?something-new", "s3.not_implemented"),
+        ("GET", "/b?metadataAnnotationTable", "s3.not_implemented"),
         ("DELETE", "/b?inventory", "s3.not_implemented"),
         ("PUT", "/b/k?partNumber=1", "s3.not_implemented"),
         ("POST", "/b/k?select", "s3.not_implemented"),
@@ -395,7 +395,7 @@ def test_upload_checksum_is_read_when_kind_and_type_agree() -> None:
     assert asked("CRC32") == (ChecksumKind.CRC32, True)
     assert asked("crc32", "FULL_OBJECT") == (ChecksumKind.CRC32, False)
     assert asked("CRC64NVME") == (ChecksumKind.CRC64NVME, False)
-    for kind, how in (("CRC64NVME", "COMPOSITE"), ("SHA256", "FULL_OBJECT"), ("MD5", ""), ("CRC32", "HALF")):
+    for kind, how in (("CRC64NVME", "COMPOSITE"), ("SHA256", "FULL_OBJECT"), ("MD4", ""), ("CRC32", "HALF")):
         assert code_of(asked, kind, how) == "s3.invalid_request"
 
 
