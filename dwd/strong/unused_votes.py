@@ -1,6 +1,6 @@
 """Counts and bounds the rows that voters keep for keys without an object.
 
-A quota of objects bounds them too, or a user could fill the voters' disks without ever exceeding it.
+A quota bounds them too, or a user could fill the voters' disks without ever exceeding it.
 
 Hazard: the count follows the writes, so a bucket exceeds its limit by what is deleted during one pass.
 """
@@ -15,7 +15,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.pacts import Pact
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.quota_commands import Holder
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
 from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
 from dwd.meta.records import Records
 from dwd.settings.declaration import Setting
@@ -29,7 +29,8 @@ DELETED_KEYS_MAX = Setting(
     default=0,
     affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
     "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
-    f"the limit is the object quota of the bucket or its owner, but at least {DEFAULT_ROWS}. Without such a quota "
+    "each bucket's limit is the smallest object quota of the bucket and its owner, in this region or over all regions, "
+    f"but at least {DEFAULT_ROWS}. If those quotas limit only bytes, it is {DEFAULT_ROWS}. Without a quota "
     f"nothing is refused, and the bucket is named from {DEFAULT_ROWS // 2} keys on.",
 )
 _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
@@ -113,13 +114,15 @@ class UnusedVotes:
         return f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys{limit}"
 
     def _limit(self, pact: Pact) -> int:
-        """Returns 0 for a bucket that may also hold any number of objects."""
+        """Returns 0 for a bucket to which neither the setting nor a quota applies."""
         view = self._meta.view
         if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
             return limit
         holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
-        quotas = [find(*holder).objects for holder in holders for find in (view.quota, view.federal_quota)]
-        return min((max(objects, DEFAULT_ROWS) for objects in quotas if objects), default=0)
+        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]
+        if all(one == NO_QUOTA for one in quotas):
+            return 0
+        return max(DEFAULT_ROWS, min((one.objects for one in quotas if one.objects), default=0))
 
     def _pacts(self) -> tuple[Pact, ...]:
         return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts

@@ -42,13 +42,20 @@ async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, n
 
 
 @in_two_regions
-async def test_an_object_quota_bounds_deleted_keys(eu: Site, us: Site, net: Nemesis) -> None:
+async def test_the_smallest_quota_bounds_deleted_keys(eu: Site, us: Site, net: Nemesis) -> None:
     await make_strong(eu)
     owner, many = eu.meta.view.bucket(BUCKET).owner, 2 * DEFAULT_ROWS
-    for holder, name, objects, limit in ((Holder.USER, owner, many, many), (Holder.BUCKET, BUCKET, 5, DEFAULT_ROWS)):
-        await eu.meta.control(SetQuota(holder=holder, name=name, quota=Quota(objects=objects)), deadline=eu.soon())
+    steps = (
+        (SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=10**9)), DEFAULT_ROWS),
+        (SetQuota(holder=Holder.USER, name=owner, quota=Quota(objects=many + 2)), many + 2),
+        (SetQuota(holder=Holder.USER, name=owner, quota=Quota(objects=many + 1), all_regions=True), many + 1),
+        (SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(objects=many), all_regions=True), many),
+        (SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(objects=50)), DEFAULT_ROWS),
+    )
+    for step, (command, limit) in enumerate(steps):
+        await eu.meta.control(command, deadline=eu.soon())
         with patch.object(UnusedVotes, "_rows", return_value=limit - 1):
-            await put(eu, f"below {limit}")
+            await put(eu, f"below {step}")
         with patch.object(UnusedVotes, "_rows", return_value=limit), pytest.raises(PermissionDenied, match="no new"):
             await put(eu, "new")
 
