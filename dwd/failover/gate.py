@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dwd.accounts.sender import AccountSender
 from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.ids import GroupId
 from dwd.base.regions import Charter, Federation, Region
 from dwd.failover.core.reports import arrears_of
@@ -15,6 +16,7 @@ from dwd.failover.messages import AskStanding, RegionStanding
 from dwd.federation.council import Council
 from dwd.federation.ports import Links
 from dwd.geo.lag import backlogs
+from dwd.geo.rollback.guard import Requirement
 from dwd.geo.sharing import held_only_by, shares_of
 from dwd.geo.throttle import Throttle
 from dwd.meta.client import MetaClient
@@ -44,6 +46,7 @@ class Gate:
         council: Council,
         accounts: AccountSender,
         throttle: Throttle,
+        require_current: Requirement,
         clock: Clock,
     ) -> None:
         self._meta = meta
@@ -51,6 +54,7 @@ class Gate:
         self._council = council
         self._accounts = accounts
         self._throttle = throttle
+        self._require_current = require_current
         self._clock = clock
         self._told: dict[GroupId, int] = {}
         """The revision that each shard is known to follow, at least."""
@@ -72,17 +76,51 @@ class Gate:
         without_accounts: bool = False,
     ) -> RegionStanding:
         """Asks any region, also this one, as `AskStanding` says. Raises as `Links.ask` does."""
-        numbers, here = tuple(one.number for one in towards), self._meta.view.federation()
         request = AskStanding(
             charter=encode_charter(charter),
-            towards=numbers,
+            towards=tuple(one.number for one in towards),
             mark=mark,
             without_parked=without_parked,
             without_accounts=without_accounts,
         )
-        if here is not None and here.own.number == region.number:
-            return await self._answer(region, request)
-        return await self._links.ask(region, request, deadline=self._soon())
+        return await self._ask(region, request)
+
+    async def why_behind(self, charter: Charter, region: Region, source: Region) -> str:
+        """Returns a reason while the region catches up on old disks. Raises as `Links.ask` does.
+
+        No backlog of the source shows that, because the region had acknowledged what it now lacks.
+        """
+        request = AskStanding(
+            charter=encode_charter(charter), towards=(source.number,), without_accounts=True, check_disks=True
+        )
+        try:
+            await self._ask(region, request)
+        except Unavailable as error:
+            if error.code != "geo.old_disks":
+                raise
+            return error.message
+        return ""
+
+    async def pending_senders(self, bucket: str, mark: int) -> list[str]:
+        """Names the bucket's other regions that are silent, or have changes up to `mark` (0: any) for this one."""
+        if (federation := self._meta.view.federation()) is None:
+            return []
+        charter, own, pending = encode_charter(federation.charter), federation.own.number, list[str]()
+        request = AskStanding(charter=charter, towards=(own,), mark=mark, without_accounts=True, bucket=bucket)
+
+        async def ask(peer: Region) -> None:
+            try:
+                if (await self._ask(peer, request)).is_settled:
+                    return
+            except InvariantViolation:
+                raise
+            except DwError:
+                pass  # a region that refuses has proven as little as a silent one
+            pending.append(peer.name)
+
+        if peers := list(filter(self._meta.view.replication(bucket).holds, federation.peers())):
+            await abreast(peers, ask, at_once=len(peers))
+        return sorted(pending)
 
     async def follow(self, charter: bytes, teller: Region) -> Federation:
         """Returns once every shard follows this charter, or the later one that is returned."""
@@ -91,16 +129,24 @@ class Gate:
         await self._enforce(federation, list(self._meta.shards()))
         return federation
 
+    async def _ask(self, region: Region, request: AskStanding) -> RegionStanding:
+        here = self._meta.view.federation()
+        if here is not None and here.own.number == region.number:
+            return await self._answer(region, request)
+        return await self._links.ask(region, request, deadline=self._soon())
+
     async def _answer(self, asker: Region, request: AskStanding) -> RegionStanding:
         deadline = self._soon()
         federation = await self.follow(request.charter, asker)
         towards = [federation.charter.numbered(number) for number in request.towards]
         mark = request.mark or await self._mark(deadline)
-        owed = [
-            one
-            for one in await backlogs(self._meta, without_parked=request.without_parked, deadline=deadline)
-            if one.region in request.towards and (not mark or one.oldest <= mark)
-        ]
+        found = await backlogs(
+            self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
+        )
+        owed = [one for one in found if one.region in request.towards and (not mark or one.oldest <= mark)]
+        if request.check_disks:
+            for peer in towards:
+                await self._require_current(peer, deadline=deadline)
         unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
         if request.without_parked:
             names = {one.name for one in unsettled}

@@ -52,3 +52,7 @@ class AskStanding(Ask[RegionStanding]):
     """What waits for an operator does not count: dead letters, and buckets whose names clash."""
     without_accounts: bool = False
     """Accounts are not compared. That takes a call back, which may fail for a moment after a region has joined."""
+    check_disks: bool = False
+    """It refuses with geo.old_disks while it catches up, or if one of `towards` proves that it has to."""
+    bucket: str = ""
+    """Only the changes of this bucket count. Release 1.1 counts those of all buckets."""

@@ -108,6 +108,11 @@ def changes(count: int, size: int) -> str:
     return f"{count} change{'' if count == 1 else 's'} ({format_bytes(size)})"
 
 
+def await_catching_up(region: Region) -> str:
+    """Returns the advice for a region on old disks."""
+    return f"wait for the event `region.caught_up` (`dwctl events` in {region.name})"
+
+
 def overridden(code: str, danger: str, advice: str, *, force: bool) -> str:
     """Returns the danger as a warning. Raises SafetyRefused without `force`."""
     if not force:

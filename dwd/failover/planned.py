@@ -46,9 +46,12 @@ class PlannedKind:
         moves.begin(charter, record)
         try:
             found = await self._standing(charter, record)
+            behind = await self._why_behind(charter, record)
         except Unavailable as error:
             hint = "both ends must answer; for a lost region: `dwctl failover region NAME --unplanned`"
             raise SafetyRefused("failover.unreachable", error.message, hint=hint) from error
+        if behind:
+            raise SafetyRefused("failover.old_disks", behind, hint=orders.await_catching_up(target))
         _refuse_clashes(found)
         if found.arrears.parked:
             message = f"{source.name} cannot deliver {orders.lacking(found)}"
@@ -105,12 +108,14 @@ class PlannedKind:
         """Ends when little is left, or when all has arrived that was there at first: writes may never slacken."""
         mark = 0
         while True:
-            found = await self._standing(await self._parts.charter(), record, mark)
+            charter = await self._parts.charter()
+            found = await self._standing(charter, record, mark)
             _refuse_clashes(found)
-            if found.arrears.age_ms <= CLOSE_BEHIND_MS and not found.accounts_differ:
+            behind = await self._why_behind(charter, record)
+            if found.arrears.age_ms <= CLOSE_BEHIND_MS and not found.accounts_differ and not behind:
                 return
             mark = found.mark
-            await job.report(blocker=f"to deliver: {orders.lacking(found)}")
+            await job.report(blocker=behind or f"to deliver: {orders.lacking(found)}")
             await job.wait(CATCH_UP_SECONDS)
 
     async def _deliver(self, job: RunningJob, name: str) -> None:
@@ -123,12 +128,13 @@ class PlannedKind:
                 return
             try:
                 found = await self._standing(charter, record, mark)
+                behind = await self._why_behind(charter, record) if found.is_settled else ""
             except DwError as error:
                 blocker = error.message
             else:
-                if found.is_settled:
+                if found.is_settled and not behind:
                     return
-                mark, blocker = found.mark, f"to deliver: {orders.lacking(found)}"
+                mark, blocker = found.mark, behind or f"to deliver: {orders.lacking(found)}"
             await job.report(blocker=blocker)
             if self._parts.clock.unix_ms() - record.began_unix_ms > CLOSED_MS_MAX:
                 await self.cancelled(job)
@@ -140,6 +146,10 @@ class PlannedKind:
         source, target = charter.numbered(record.source), charter.numbered(record.target)
         towards = {target, *orders.heirs_of(charter, source)} if self._manner is Manner.DRAIN else {target}
         return await self._parts.gate.standing(charter, source, *towards, mark=mark)
+
+    async def _why_behind(self, charter: Charter, record: Failover) -> str:
+        source, target = charter.numbered(record.source), charter.numbered(record.target)
+        return await self._parts.gate.why_behind(charter, target, source)
 
     def _afterwards(self, charter: Charter, record: Failover) -> str:
         source, target = charter.numbered(record.source), charter.numbered(record.target)

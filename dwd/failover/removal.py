@@ -79,8 +79,13 @@ class RegionRemoveKind:
             return found
         if region.takes_writes:
             note("failover.not_drained", f"{name} still takes writes", f"run `dwctl region drain {name}` first")
+        heirs = orders.heirs_of(charter, region)
         try:
-            standing = await self._parts.gate.standing(charter, region, *orders.heirs_of(charter, region))
+            for heir in heirs:
+                if why := await self._parts.gate.why_behind(charter, heir, region):
+                    danger = f"{why}; without {name} it may lose later writes, and serve deleted objects again"
+                    note("failover.old_disks", danger, orders.await_catching_up(heir))
+            standing = await self._parts.gate.standing(charter, region, *heirs)
         except Unavailable:
             note("failover.unreachable", f"{name} cannot prove that it has sent everything", "bring all regions back")
             return found

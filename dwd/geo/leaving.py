@@ -131,7 +131,8 @@ class DropCopiesKind:
                 raise Conflict(
                     "geo.copy_unknown",
                     f"no holder of bucket {bucket} has {one.slot.key!r}, or remembers deleting it",
-                    hint=f"if such objects were deleted, run `dwctl geo drop-copies {bucket} --force`",
+                    hint="if a holder ran on old disks, add this region to the bucket again and run `dwctl geo sync`; "
+                    f"if such objects were deleted, run `dwctl geo drop-copies {bucket} --force`",
                 )
             for holder, held in zip(holders, helds, strict=True):
                 if _displaces(held, one):

@@ -94,7 +94,15 @@ class NodeRegions:
         accounts = AccountSender(
             meta=meta, links=links, ring=ring, clock=clock, tasks=tasks, wake=partial(workers.wake, AccountSender.name)
         )
-        gate = Gate(meta=meta, links=links, council=council, accounts=accounts, throttle=throttle, clock=clock)
+        gate = Gate(
+            meta=meta,
+            links=links,
+            council=council,
+            accounts=accounts,
+            throttle=throttle,
+            require_current=current.require,
+            clock=clock,
+        )
         anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=herald.silences)
         lookout = Lookout(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         sender = Sender(
@@ -144,6 +152,7 @@ class NodeRegions:
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
         census = Census(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
+        objects.regions.disks = self.parts.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         Lender(objects, sender.courier).serve(current)
         CopyCheck(objects).serve(current)

@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.pacts import Pact
-from dwd.base.regions import Federation, Region
+from dwd.base.regions import Charter, Federation, Region
 from dwd.base.replication import Replication
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.once import Once
@@ -75,6 +75,14 @@ class Copies(Protocol):
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
         """Returns whether the region has objects of the bucket. Raises Unavailable where it does not answer."""
+        ...
+
+
+class Disks(Protocol):
+    """Tells whether regions run on old disks."""
+
+    async def why_behind(self, charter: Charter, region: Region, source: Region) -> str:
+        """Returns a reason while the region may lack what it had acknowledged to the source. Raises DwError."""
         ...
 
 
@@ -159,6 +167,7 @@ class RegionsSocket:
     port: OtherRegions | None = None
     lenders: Lenders | None = None
     copies: Copies | None = None
+    disks: Disks | None = None
     uploads: Uploads | None = None
     strong_reads: StrongReads | None = None
     strong_writes: StrongWrites | None = None

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 
 from dwd.access.actions import Action
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.regions import Federation
+from dwd.base.regions import Federation, Region
 from dwd.base.replication import RECENT_MS, REPLICATION, Replication, Rule, decode_replication, encode_replication
 from dwd.base.versions import NULL_VERSION
 from dwd.crdt.clock import dot_at, region_of
@@ -22,6 +24,9 @@ from dwd.objects.context import Context
 from dwd.objects.documents import document, keep_document, kept_document
 from dwd.objects.regions_port import BORROWED, plugged
 from dwd.objects.values import EVERY_REGION, Caller, ReplicationStatus
+from dwd.runtime.abreast import abreast
+
+DISKS_SECONDS = 3.0
 
 
 async def destinations(context: Context, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
@@ -59,6 +64,7 @@ async def set_destinations(
     names = checked_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
     after = replace(before, regions=names, rules=rules).succeeding(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
+    await refuse_old_disks(context, federation, before, after)
     await keep_document(context, bucket, REPLICATION, encode_replication(after), deadline=deadline)
 
 
@@ -82,6 +88,30 @@ async def refuse_stale_copies(
                 f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, "
                 "and delete there what `dwctl geo dead-letters list` shows",
             )
+
+
+async def refuse_old_disks(context: Context, federation: Federation, before: Replication, after: Replication) -> None:
+    """Raises SafetyRefused geo.stale_copies where a region would leave while one that stays catches up on old disks.
+
+    Catching up fetches only from holders. Silence refuses nothing, so that a lost region can be taken out.
+    """
+    holders = list(filter(before.holds, federation.charter.members()))
+    leaving = [one for one in holders if not after.holds(one) or (before.holds_all(one) and not after.holds_all(one))]
+    pairs = [(one, source) for one in filter(after.holds, holders) for source in leaving if one != source]
+    if not pairs:
+        return
+    disks, reasons = plugged(context.regions.disks), list[str]()
+
+    async def ask(pair: tuple[Region, Region]) -> None:
+        with suppress(Unavailable, DeadlineExceeded, TimeoutError):
+            async with asyncio.timeout(DISKS_SECONDS):
+                if why := await disks.why_behind(federation.charter, *pair):
+                    reasons.append(f"{why}, so it may still need the copies in {pair[1].name}")
+
+    await abreast(pairs, ask, at_once=len(pairs))
+    if reasons:
+        hint = "wait for its event `region.caught_up`; if the region that it waits for is lost, fail that over first"
+        raise SafetyRefused("geo.stale_copies", min(reasons), hint=hint)
 
 
 def serving_url(context: Context, bucket: str) -> str:

@@ -25,7 +25,7 @@ from dwd.base.replication import (
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.meta.view import ControlView
 from dwd.objects.borrowed import open_seeding
-from dwd.objects.replication import checked_regions, refuse_stale_copies
+from dwd.objects.replication import checked_regions, refuse_old_disks, refuse_stale_copies
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
 from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
 from dwd.strong.core import terms
@@ -106,6 +106,7 @@ class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
         objects, deadline = self._context.regions.objects, self._context.deadline()
         if not request.with_stale_copies:
             await refuse_stale_copies(objects, federation, request.bucket, before, after, deadline=deadline)
+        await refuse_old_disks(objects, federation, before, after)
         return after.succeeding(before, federation, objects.clock.unix_ms())
 
     def _require_survival(

@@ -128,10 +128,11 @@ class Watermarks:
         known = {one.name: one.value for one in self._behind.known(self._meta.view)}
         return {peer: known[peer.cluster] for peer in self._federation().peers() if peer.cluster in known}
 
-    def removed_while_behind(self) -> list[Region]:
+    def removed_while_behind(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
-        clusters = {one.name for one in self._behind.known(self._meta.view)} - {one.cluster for one in self.behind()}
-        return [region for region in self._federation().charter.regions if region.cluster in clusters]
+        members = {one.cluster for one in self.behind()}
+        known = {one.name: one.value for one in self._behind.known(self._meta.view) if one.name not in members}
+        return {one: known[one.cluster] for one in self._federation().charter.regions if one.cluster in known}
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""

@@ -17,6 +17,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
 from dwd.base.regions import Region, RegionState
+from dwd.base.units import first_few
 from dwd.federation.ports import Links
 from dwd.geo.anti_entropy import AntiEntropy, Proof
 from dwd.geo.courier import LOCAL_SECONDS
@@ -83,8 +84,8 @@ class RollbackWatch:
         if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):
             self._peers.clear()
             return Progress.IDLE
-        for removed in self._watermarks.removed_while_behind():
-            await self._give_up(removed, "removed")
+        for removed, unfinished in self._watermarks.removed_while_behind().items():
+            await self._give_up(removed, unfinished, "removed")
         behind, failures = self._watermarks.behind(), list[DwError]()
 
         async def tend(peer: Region) -> None:
@@ -136,7 +137,7 @@ class RollbackWatch:
         except DwError as error:
             if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
                 raise
-            await self._give_up(peer, "failed over")
+            await self._give_up(peer, behind, "failed over")
             return
         if proven is not None or not behind.purged:
             if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
@@ -179,10 +180,14 @@ class RollbackWatch:
         state.proof = state.proof or Proof(since_unix_ms=self._clock.unix_ms())
         return await self._anti_entropy.prove(own, peer, state.proof)
 
-    async def _give_up(self, peer: Region, what_happened: str) -> None:
+    async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
+        others = [one.name for one in self._watermarks.behind() if one.number != peer.number]
+        when = f" only once catching up with {first_few(others)} has ended" if others else ""
+        revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (
-            f"Region {peer.name} was {what_happened}, so this region serves what it has. It may lack later writes, "
-            "and also the objects and conflict records that those replaced. Keep the copy of the old disks"
+            f"Region {peer.name} was {what_happened}, so this region serves what it has{when}. {revived}"
+            "It may lack later writes, and also the objects and conflict records that those replaced. "
+            "Keep the copy of the old disks"
         )
         await self._end(peer, text, Severity.WARNING)
 

@@ -23,6 +23,7 @@ from dwd.geo.anti_entropy import Proof
 from dwd.geo.messages import Acknowledgement, Offered
 from dwd.geo.receiver import Receiver
 from dwd.geo.sharing import TOMBSTONE_MS_MIN
+from dwd.meta.core.control.events.commands import Severity
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.shared.charter import encode_charter
@@ -323,8 +324,10 @@ def test_old_disks_warn_of_what_is_missing_when_the_peer_is_lost(tmp_path: Path,
             await asyncio.sleep(1)
             await caught_up(eu)
         assert (sizes(eu, "objects"), sizes(eu, "displaced")) == ([WON], [])
-        ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
+        ((text, severity),) = eu.rows("SELECT text, severity FROM events WHERE kind = 'region.caught_up'", control=True)
         assert "conflict records" in text
+        assert "serves what it has. It may lack" in text
+        assert severity == Severity.WARNING
 
     in_two_regions(scenario)(tmp_path)
 

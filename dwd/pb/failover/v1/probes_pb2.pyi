@@ -211,10 +211,14 @@ class AskStanding(_message.Message):
     MARK_FIELD_NUMBER: _builtins.int
     WITHOUT_PARKED_FIELD_NUMBER: _builtins.int
     WITHOUT_ACCOUNTS_FIELD_NUMBER: _builtins.int
+    CHECK_DISKS_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
     charter: _builtins.bytes
     mark: _builtins.int
     without_parked: _builtins.bool
     without_accounts: _builtins.bool
+    check_disks: _builtins.bool
+    bucket: _builtins.str
     @_builtins.property
     def towards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
@@ -225,10 +229,12 @@ class AskStanding(_message.Message):
         mark: _builtins.int = ...,
         without_parked: _builtins.bool = ...,
         without_accounts: _builtins.bool = ...,
+        check_disks: _builtins.bool = ...,
+        bucket: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["charter", b"charter", "mark", b"mark", "towards", b"towards", "without_accounts", b"without_accounts", "without_parked", b"without_parked"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "charter", b"charter", "check_disks", b"check_disks", "mark", b"mark", "towards", b"towards", "without_accounts", b"without_accounts", "without_parked", b"without_parked"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
