@@ -5,16 +5,17 @@ Locked versions do not stop the rest. They fail the job at its end, by name.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused
-from dwd.base.units import format_bytes
+from dwd.base.units import first_few, format_bytes
 from dwd.base.versions import Versioning
 from dwd.emptying.core.progress import Progress
 from dwd.emptying.core.wish import DELETE, EMPTY, read_wish
 from dwd.emptying.listing import Glance, Listing
-from dwd.emptying.walk import Walk
+from dwd.emptying.walk import LOOK_SECONDS, Walk
 from dwd.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_queries import GetJob
@@ -23,17 +24,27 @@ from dwd.meta.usage import usage
 from dwd.meta.view import ControlView
 from dwd.objects.consistency import elsewhere
 
+REGIONS_SECONDS = 30.0
+"""How long a job waits for the earlier writes of other regions."""
 
-def emptying_kinds(meta: MetaClient, clock: Clock) -> tuple[JobKind, ...]:
-    return EmptyingKind(EMPTY, meta, clock), EmptyingKind(DELETE, meta, clock)
+PendingSenders = Callable[[str, int], Awaitable[Sequence[str]]]
+"""Names the regions that may still send changes of a bucket from up to a stamp, or with 0 from any time."""
+
+
+async def _no_regions(_bucket: str, _until: int) -> Sequence[str]:
+    return ()
+
+
+def emptying_kinds(meta: MetaClient, clock: Clock, senders: PendingSenders = _no_regions) -> tuple[JobKind, ...]:
+    return EmptyingKind(EMPTY, meta, clock, senders), EmptyingKind(DELETE, meta, clock, senders)
 
 
 class EmptyingKind:
     """Implements `JobKind`."""
 
-    def __init__(self, name: str, meta: MetaClient, clock: Clock) -> None:
+    def __init__(self, name: str, meta: MetaClient, clock: Clock, senders: PendingSenders = _no_regions) -> None:
         self.name = name
-        self._meta, self._clock = meta, clock
+        self._meta, self._clock, self._senders = meta, clock, senders
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         listing = self._listing(arguments)
@@ -57,7 +68,8 @@ class EmptyingKind:
     async def run(self, job: RunningJob) -> None:
         """Raises Conflict emptying.locked if versions have to stay."""
         listing = self._listing(job.arguments)
-        ended = await Walk(job, listing, created=int(job.plan.details)).run()
+        walk = Walk(job, listing, created=int(job.plan.details))
+        ended = await walk.run(partial(self._wait_for_regions, job, listing.wish.bucket))
         if ended.refused:
             raise _locked(ended)
 
@@ -66,6 +78,8 @@ class EmptyingKind:
         listing = self._listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
         bucket = await listing.bucket()
+        pending = await self._senders(bucket.name, 0)  # asked first, so that a write cannot escape both counts
+        late = f"; writes from {first_few(pending)} may still arrive, so check again later" if pending else ""
         left = await listing.glance(bucket)
         verb = "deleted" if listing.marking(bucket) is Versioning.OFF else "put delete markers on"
         newer = (
@@ -74,10 +88,16 @@ class EmptyingKind:
         done, total = (row.done, row.total) if row else (0, 0)
         # What a runner deleted just before it died was never reported.
         amount = f"{done:,}" if done >= total else f"about {total:,}"
-        job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.wish.place}{newer}")
+        job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.wish.place}{newer}{late}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was deleted stays deleted."""
+
+    async def _wait_for_regions(self, job: RunningJob, bucket: str, until: int) -> None:
+        limit = self._clock.monotonic() + REGIONS_SECONDS
+        while (pending := await self._senders(bucket, until)) and self._clock.monotonic() < limit:
+            await job.report(blocker=f"earlier writes from {first_few(pending)} may still arrive")
+            await job.wait(LOOK_SECONDS)
 
     def _listing(self, arguments: Mapping[str, str]) -> Listing:
         return Listing(meta=self._meta, clock=self._clock, wish=read_wish(self.name, arguments))

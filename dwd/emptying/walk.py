@@ -8,7 +8,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
@@ -80,10 +80,15 @@ class Walk:
         self._meta, self._clock, self._wish = listing.meta, listing.clock, listing.wish
         self._pacer = Pacer(self._wish.pace)
 
-    async def run(self) -> Progress:
-        """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone."""
+    async def run(self, wait_for_writes: Callable[[Stamp], Awaitable[None]] | None = None) -> Progress:
+        """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone.
+
+        `wait_for_writes` is awaited before anything is deleted, with the time at which the job began.
+        """
         at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
         await wait_for_older_objects(self._job, self._listing)
+        if wait_for_writes is not None:
+            await wait_for_writes(at.until)
         while True:
             began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
             if at.phase is Phase.COUNT:

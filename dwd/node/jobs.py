@@ -114,7 +114,7 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         RunbookKind(parts.dr, parts.regions.webhooks),
         *upkeep_kinds(parts.dr),
         CopyKind(parts.places),
-        *emptying_kinds(parts.meta, parts.clock),
+        *emptying_kinds(parts.meta, parts.clock, parts.regions.failover.gate.pending_senders),
         _disposal_kind(parts),
         SplitKind(Steps(parts.meta, parts.clock)),
         MergeKind(Steps(parts.meta, parts.clock)),
