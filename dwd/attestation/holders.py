@@ -11,6 +11,7 @@ from dataclasses import replace
 from dwd.access.acl import PUBLIC, Group
 from dwd.access.decide import BucketRules
 from dwd.access.keeping import bucket_rules
+from dwd.access.ownership import Ownership
 from dwd.attestation.core.reviews import EVERYONE, Entry
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
@@ -86,12 +87,18 @@ class Holders:
 
     async def _granted(self) -> defaultdict[str, list[str]]:
         granted, view = defaultdict[str, list[str]](list), self._meta.view
+        with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
                 rules = await in_turns(bucket_rules(row.name, row.owner, view.documents(row.name)))
                 for holder, right in _grants(row.name, rules):
                     granted[holder].append(right)
+                if rules.ownership is not Ownership.ENFORCED:
+                    with_acls[f"user/{rules.owner}" if rules.block.ignore_public_acls else EVERYONE].append(row.name)
                 await asyncio.sleep(0)
+        for holder, buckets in with_acls.items():  # it comes first, so that RIGHTS_MAX never hides it
+            effect = "make objects public" if holder == EVERYONE else "give other users access"
+            granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {first_few(buckets)}")
         async for _, grant in self._register.grants.each():
             if not grant.is_over(self._clock.unix_ms()):
                 right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} by a grant"

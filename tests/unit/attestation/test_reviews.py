@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwd.access.keeping import POLICY
+from dwd.access.keeping import BLOCK, OWNERSHIP, POLICY, REMOVED
 from dwd.admin import scopes
 from dwd.attestation import reviews as keeping
 from dwd.attestation.core.reviews import Stage
@@ -217,6 +217,16 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
         "key K1",
     )
     assert rights["everyone"] == ("charts: s3:GetObject by its policy",)
+
+
+async def test_list_names_the_buckets_in_which_object_acls_give_access(desk: Desk) -> None:
+    for bucket, kinds in (("plain", [BLOCK]), ("shared", [OWNERSHIP]), ("open", [OWNERSHIP, BLOCK])):
+        await desk.do(CreateBucket(name=bucket, owner="alice", profile="auto"))
+        for kind in kinds:
+            await desk.meta.set_bucket_document(bucket, kind, REMOVED, fenced=False, deadline=soon())
+    rights = {one.holder: one.rights for one in await desk.reviews.holders.with_rights()}
+    assert rights["everyone"] == ("not reviewed: object ACLs may make objects public in open",)
+    assert rights["user/alice"][0] == "not reviewed: object ACLs may give other users access in shared"
 
 
 async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Desk) -> None:
