@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 app = typer.Typer()
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
 KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
+NOT_COPIED = "A restored copy is in the standard storage class, without the version's ACL, retention or legal hold."
 RESTORE_SECONDS = 3_600.0
 
 
@@ -53,11 +54,13 @@ def restore(
     as_json: JsonFlag = False,
 ) -> None:
     """Store a copy of an earlier version as the latest one. That also brings a deleted object back."""
-    confirm(f"Make a copy of version {version} the latest of {bucket}/{key}?", yes=yes)
+    confirm(f"{NOT_COPIED} Make a copy of version {version} the latest of {bucket}/{key}?", yes=yes)
     with admin(context) as client:
         request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
         made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
     output(as_json).value(as_document(made), f"restored {bucket}/{key} as version {made.version or 'null'}")
+    if yes:
+        output(as_json).note(NOT_COPIED)
 
 
 @app.command(epilog="Example: dwctl object share photos cat.jpg --for 1d")

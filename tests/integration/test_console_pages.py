@@ -125,6 +125,7 @@ def test_restore_brings_a_version_back_unless_the_object_has_changed(admin: Visi
         page = url("buckets", name, "object", key="doc")
         seen = sound(admin, page)
         assert seen.html.count('value="restore"') == 1
+        assert "does not get the ACL, retention or legal hold" in seen.html
         form = {"action": "restore", "version": field(seen, "version"), "seen": field(seen, "seen")}
         assert admin.post(page, **form).status == 200
         restored = s3.get_object(Bucket=name, Key="doc")

@@ -48,6 +48,12 @@ def test_restore_changes_nothing_until_it_is_confirmed(node: Node, dwctl: Callab
     assert node.asked[-1][1].version == "v1"
 
 
+def test_restore_says_what_the_copy_lacks(node: Node, dwctl: Callable[..., Ran]) -> None:
+    node.answers["RestoreObjectVersion"] = browsing_pb2.ObjectVersion(version="v9")
+    for flags in ((), ("--yes",)):
+        assert "ACL, retention or legal hold" in dwctl("object", "restore", "photos", "cat.jpg", "v1", *flags).err
+
+
 def test_share_prints_the_link_alone_for_scripts(node: Node, dwctl: Callable[..., Ran]) -> None:
     node.answers["ShareObject"] = browsing_pb2.SharedObject(url="http://s3/photos/cat.jpg?x=1", access_key="AK")
     ran = dwctl("object", "share", "photos", "cat.jpg", "--for", "2d")
