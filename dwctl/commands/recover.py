@@ -95,6 +95,8 @@ def apply(
         as_document(last),
         f"recovered: {groups} group{'s' if groups != 1 else ''} carried on, recovery epoch {epoch_name(last.epoch)}",
     )
+    for warning in last.warnings:
+        sink.note(f"warning: {warning}")
     sink.note(
         "next: add nodes (`dwctl node join-token`), or wipe and start the old ones; members and fragments are made up "
         "by themselves: `dwctl raft status --watch`, `dwctl cluster verify`"
@@ -175,6 +177,8 @@ def verdict(group: consensus_pb2.LostGroup) -> str:
         )
     else:
         told.append("nothing that was acknowledged can be missing: too few voters are gone for that")
+    if group.kind == "audit" and (group.losses_possible or group.committed_index > group.kept_index):
+        told.append("the numbers of lost audit records are given again, and the trail gets a note of the gap")
     dropped = [
         f"{s.name or s.node} (to {s.last_index} of term {s.last_term})"
         for s in group.survivors

@@ -9,8 +9,10 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass
 
+from dwd.audit.core.backlog import CRASH_ACTION
+from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.errors import DwError
-from dwd.base.ids import NodeId, hex_id, parse_hex_id
+from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id, parse_hex_id
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.raft.quorum_loss.plan import Order
@@ -45,6 +47,27 @@ def record_command(order: Order) -> SetSetting:
         "losses": sum(1 for plan in order.plan.groups if plan.losses_possible),
     }
     return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
+
+
+def audit_gap(order: Order) -> Act | None:
+    """Returns the note for the audit trail, if the recovery may have cost it records."""
+    plan = next((one for one in order.plan.groups if one.group == AUDIT_GROUP), None)
+    if plan is None or (plan.chosen and not plan.losses_possible and plan.committed <= plan.kept):
+        return None
+    detail = (
+        "the recovery of a lost quorum may have lost the newest audit records, whose numbers are then given again"
+        if plan.chosen
+        else "no replica of the audit trail is left, so unsealed records are lost; `dwctl audit restart` begins anew"
+    )
+    return Act(
+        at_ms=order.ordered_unix_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.FAILED,
+        action=CRASH_ACTION,
+        user=order.ordered_by,
+        target=f"{PREFIX}{hex_id(order.epoch)}",
+        detail=detail,
+    )
 
 
 def records(topology: Topology) -> tuple[RecoveryRecord, ...]:

@@ -43,6 +43,7 @@ class Custody:
         needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
         self.vault = vault = Vault(meta=meta, objects=objects, reader=reader, clock=clock)
+        self.trail = trail
         self.history = History(cluster=cluster, reader=reader, vault=vault, clock=clock)
         self.sealer = Sealer(
             needed_from=needed_from,

@@ -235,6 +235,8 @@ def _show_changes(changes: classes_pb2.ClassChanges, *, as_json: bool) -> None:
     _show([row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes), as_json=as_json)
     if changes.gain_lock:
         output(as_json).note(f"versioning and object lock are now on in {first_few(changes.gain_lock)}")
+    for warning in changes.warnings:
+        output(as_json).note(f"warning: {warning}")
 
 
 def _show(rows: list[tuple[str, ...]], document: dict[str, Any], *, as_json: bool) -> None:

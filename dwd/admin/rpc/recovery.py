@@ -16,7 +16,7 @@ import structlog
 
 from dwd.addresses.core.hints import is_address
 from dwd.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
-from dwd.admin.recoveries import record_command, records
+from dwd.admin.recoveries import audit_gap, record_command, records
 from dwd.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, NodeId, ReplicaId, Term, group_kind, hex_id
@@ -102,11 +102,14 @@ async def apply_recovery(
         carried = [one.group for one in order.on(node)]
         what = f"carries on {len(carried)} groups" if carried else "goes on"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
+    if gap := audit_gap(order):
+        context.custody.trail.note(gap)  # it waits in the spool until the trail has a leader
     yield pb.RecoveryProgress(step="waiting for control to take the record")
     await _record(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     groups = [one.group for one in order.installations]
-    yield pb.RecoveryProgress(step="recovered", finished=True, epoch=order.epoch, groups=groups)
+    warnings = [gap.detail] if gap else []
+    yield pb.RecoveryProgress(step="recovered", finished=True, epoch=order.epoch, groups=groups, warnings=warnings)
 
 
 def list_recoveries(context: AdminContext) -> pb.ListRecoveriesReply:

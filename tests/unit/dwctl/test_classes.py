@@ -35,6 +35,11 @@ def test_classify_and_hold_ask_only_when_a_bucket_gains_object_lock(dwctl: Dwctl
     assert node.changed == ["Classify", "PlaceLegalHold"]
 
 
+def test_hold_shows_the_warnings_of_the_node(dwctl: Dwctl, node: Node) -> None:
+    node.answers |= {"PlanClassChange": pb.ClassChanges(), "PlaceLegalHold": pb.ClassChanges(warnings=["us may lag"])}
+    assert "warning: us may lag" in dwctl("compliance", "hold", "place", "case", "phi", "--reason", "suit").err
+
+
 def test_class_phi_enables_hipaa_for_the_bucket_after_its_plan_was_agreed_to(dwctl: Dwctl, node: Node) -> None:
     node.answers |= dict.fromkeys(("PlanClassChange", "Classify"), pb.ClassChanges())
     node.answers["PlanFramework"] = compliance_pb2.FrameworkPlan(title="HIPAA for charts")

@@ -168,3 +168,12 @@ def test_active_version_is_shown_when_the_group_tells_it() -> None:
     listed = raft_page.tables(status(group(0, version=3), group(1)))[0]
     at = [column.name for column in listed.columns].index("version")
     assert [row[at] for row in listed.rows] == ["3", "-"]
+
+
+def test_recovery_warns_of_lost_audit_records_before_and_after(dwctl: Dwctl, node: Node) -> None:
+    node.answers["PlanRecovery"] = pb.RecoveryPlan(
+        groups=[pb.LostGroup(kind="audit", chosen="1", losses_possible=True)]
+    )
+    node.answers["ApplyRecovery"] = [pb.RecoveryProgress(finished=True, warnings=["records are lost"])]
+    assert "lost audit records are given again" in dwctl("cluster", "recover", "plan").out
+    assert "warning: records are lost" in dwctl("cluster", "recover", "apply", "--hash", "a1", "--yes").err

@@ -18,6 +18,7 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.classification import UNCLASSIFIED, Hold, Retention, parse_class
 from dwd.base.errors import InvalidArgument
 from dwd.base.remarks import without_secrets
+from dwd.base.units import first_few
 from dwd.classification.classifying import Change, Classifier
 from dwd.classification.core.changes import Selector, check_hold_name, check_reason, check_retention, differences
 from dwd.classification.disposal.certificates import Certificates
@@ -55,17 +56,19 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         return reply
 
     async def Classify(self, request: pb.ClassifyRequest, context: Context) -> pb.ClassChanges:
-        return await self._told(await self._classify(self._classifier(), request, context), request.reason, context)
+        changes = await self._classify(self._classifier(), request, context)
+        return await self._told(changes, request.reason, context, protects=not request.lower)
 
     async def SetClassRetention(self, request: pb.SetClassRetentionRequest, context: Context) -> pb.ClassChanges:
-        return await self._told(await self._retain(self._classifier(), request), request.reason, context)
+        changes = await self._retain(self._classifier(), request)
+        return await self._told(changes, request.reason, context, protects=not request.shorten)
 
     async def PlaceLegalHold(self, request: pb.PlaceLegalHoldRequest, context: Context) -> pb.ClassChanges:
         return await self._told(await self._place(self._classifier(), request, context), request.reason, context)
 
     async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
         check_reason(request.reason)
-        return await self._told(await self._classifier().release(request.name), request.reason, context)
+        return await self._told(await self._classifier().release(request.name), request.reason, context, protects=False)
 
     async def PlanClassChange(self, request: pb.PlanClassChangeRequest, context: Context) -> pb.ClassChanges:
         classifier = Classifier(self._context.regions.objects, preview=True)
@@ -142,7 +145,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         )
         return await classifier.place(request.bucket, hold)
 
-    async def _told(self, changes: Sequence[Change], reason: str, context: Context) -> pb.ClassChanges:
+    async def _told(
+        self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
+    ) -> pb.ClassChanges:
         """Records an event for each bucket that changed."""
         for one in (one for one in changes if one.before != one.after):
             gains, losses = differences(one.before, one.after), differences(one.after, one.before)
@@ -156,7 +161,23 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
                 by=str(peer_of(context)),
             )
             await record(self._context.meta, event, deadline=self._context.deadline())
-        return messages.class_changes(changes)
+        reply = messages.class_changes(changes)
+        if protects:
+            reply.warnings.extend(self._regions_warning(changes))
+        return reply
+
+    def _regions_warning(self, changes: Sequence[Change]) -> list[str]:
+        """A hold takes effect here without the other regions, so that a lost one cannot prevent it."""
+        view = self._context.meta.view
+        if (federation := view.federation()) is None:
+            return []
+        kept = [view.replication(one.bucket) for one in changes if one.after.keeps]
+        names = [peer.name for peer in federation.peers() if any(one.holds(peer) for one in kept)]
+        warning = (
+            f"the data can still be deleted in {first_few(names)} until this change arrives there, and a region that "
+            "is cut off gets it only when it is back; check with `dwctl compliance classes` in each region"
+        )
+        return [warning] if names else []
 
     def _classifier(self) -> Classifier:
         return Classifier(self._context.regions.objects)

@@ -199,6 +199,7 @@ class ClassChanges(_message.Message):
 
     BUCKETS_FIELD_NUMBER: _builtins.int
     GAIN_LOCK_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketClasses]:
         """as they are afterwards"""
@@ -207,15 +208,20 @@ class ClassChanges(_message.Message):
     def gain_lock(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """the buckets that get versioning and object lock for it"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """where the protection may not be in force yet"""
+
     def __init__(
         self,
         *,
         buckets: _abc.Iterable[Global___BucketClasses] | None = ...,
         gain_lock: _abc.Iterable[_builtins.str] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "gain_lock", b"gain_lock"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "gain_lock", b"gain_lock", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -846,6 +846,7 @@ class RecoveryProgress(_message.Message):
     FINISHED_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     step: _builtins.str
     finished: _builtins.bool
     epoch: _builtins.int
@@ -854,6 +855,10 @@ class RecoveryProgress(_message.Message):
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """carried on; of `finished`"""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of `finished`"""
+
     def __init__(
         self,
         *,
@@ -861,10 +866,11 @@ class RecoveryProgress(_message.Message):
         finished: _builtins.bool = ...,
         epoch: _builtins.int = ...,
         groups: _abc.Iterable[_builtins.int] | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "finished", b"finished", "groups", b"groups", "step", b"step"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "finished", b"finished", "groups", b"groups", "step", b"step", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
