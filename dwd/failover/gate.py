@@ -16,7 +16,7 @@ from dwd.failover.messages import AskStanding, RegionStanding
 from dwd.federation.council import Council
 from dwd.federation.ports import Links
 from dwd.geo.lag import backlogs
-from dwd.geo.rollback.guard import Requirement
+from dwd.geo.rollback.watermarks import Watermarks
 from dwd.geo.sharing import held_only_by, shares_of
 from dwd.geo.throttle import Throttle
 from dwd.meta.client import MetaClient
@@ -46,7 +46,7 @@ class Gate:
         council: Council,
         accounts: AccountSender,
         throttle: Throttle,
-        require_current: Requirement,
+        disks: Watermarks,
         clock: Clock,
     ) -> None:
         self._meta = meta
@@ -54,7 +54,7 @@ class Gate:
         self._council = council
         self._accounts = accounts
         self._throttle = throttle
-        self._require_current = require_current
+        self._disks = disks
         self._clock = clock
         self._told: dict[GroupId, int] = {}
         """The revision that each shard is known to follow, at least."""
@@ -146,7 +146,7 @@ class Gate:
         owed = [one for one in found if one.region in request.towards and (not mark or one.oldest <= mark)]
         if request.check_disks:
             for peer in towards:
-                await self._require_current(peer, deadline=deadline)
+                await self._disks.require_current(peer, deadline=deadline)
         unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
         if request.without_parked:
             names = {one.name for one in unsettled}

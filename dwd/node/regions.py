@@ -95,13 +95,7 @@ class NodeRegions:
             meta=meta, links=links, ring=ring, clock=clock, tasks=tasks, wake=partial(workers.wake, AccountSender.name)
         )
         gate = Gate(
-            meta=meta,
-            links=links,
-            council=council,
-            accounts=accounts,
-            throttle=throttle,
-            require_current=current.require,
-            clock=clock,
+            meta=meta, links=links, council=council, accounts=accounts, throttle=throttle, disks=watermarks, clock=clock
         )
         anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=herald.silences)
         lookout = Lookout(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
