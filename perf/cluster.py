@@ -67,8 +67,8 @@ class Store:
     s3: dict[str, Any]
     pids: list[int]
 
-    def make_bucket(self, bucket: str) -> None:
-        client = boto3.client(
+    def client(self) -> Any:
+        return boto3.client(
             "s3",
             endpoint_url=self.s3["endpoint"],
             aws_access_key_id=self.s3["access_key"],
@@ -76,7 +76,9 @@ class Store:
             region_name=self.s3["region"],
             config=Config(s3={"addressing_style": "path"}),
         )
-        client.create_bucket(Bucket=bucket)
+
+    def make_bucket(self, bucket: str) -> None:
+        self.client().create_bucket(Bucket=bucket)
 
     def ask(self, *, spread: bool = False, **load: Any) -> s3_load.Result:
         """Load the first gateway, or with `spread` all of them. `load` holds the other fields of `s3_load.Load`."""

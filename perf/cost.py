@@ -6,6 +6,9 @@ rounds is shown: what else runs on the machine can only add to it. Counts and sh
 
 `--against TREE` does the same with the code of another tree, rounds of both in turn. It is the way to find what became
 dearer: `--functions 30` lists the Python functions whose calls differ most.
+
+`--notifications` compares a cluster whose bucket sends every event to a webhook with one that has no rules. Each timed
+round includes the delivery of its events.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ from perf import profilers
 from perf.aims import BUDGET_MS, KIB, MIB, SIZES
 from perf.cluster import WITHOUT_NUMBER, Cluster
 from perf.meter import Meter, Used
+from perf.receiver import Receiver, receiving
 from perf.report import size_name
 
 BUCKET, GATEWAY = "cost", "n1"
@@ -93,13 +97,16 @@ class Cost:
 class System:
     """A cluster of one tree, and its meter."""
 
-    def __init__(self, cluster: Cluster, folder: Path) -> None:
-        self.name = cluster.name
+    def __init__(self, cluster: Cluster, folder: Path, receiver: Receiver | None = None) -> None:
+        self.name = f"{cluster.name} with notifications" if receiver else cluster.name
+        self._receiver = receiver
         self._cluster, self._folder = cluster, folder
         self._meter = Meter(dict(zip(cluster.names, cluster.pids, strict=True)), folder)
         self._rests: list[Used] = []
         self._round = 0
         cluster.make_bucket(BUCKET)
+        if receiver:
+            receiver.subscribe(cluster, BUCKET, prefix="round-")
 
     @contextlib.contextmanager
     def resting(self) -> Iterator[Used]:
@@ -172,6 +179,8 @@ class System:
         )
         if result.errors:
             sys.exit(f"{self.name}: {kind.name}: {result.errors[0]}\n{self._cluster.complaints()}")
+        if self._receiver and not reads:
+            self._receiver.expect(len(result.latencies))
         return len(result.latencies)
 
 
@@ -230,6 +239,7 @@ def details(title: str, columns: dict[str, dict[str, float]], limit: int) -> Tab
 def _options(arguments: Iterable[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", type=Path, help="another tree of this project, measured beside this one")
+    parser.add_argument("--notifications", action="store_true", help="compare a bucket with a webhook to one without")
     parser.add_argument("--nodes", type=int, default=6)
     parser.add_argument("--profile", default=None, help="of the bucket; default: rs-4-2 on six nodes, else auto")
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, help="object sizes in bytes")
@@ -254,14 +264,16 @@ def main(arguments: Iterable[str] | None = None) -> None:
     profile = options.profile or ("rs-4-2" if options.nodes >= 6 else "auto")
     with tempfile.TemporaryDirectory(prefix="dwd-cost-") as scratch, contextlib.ExitStack() as ending:
         systems: list[System] = []
-        for root in (None, options.against.resolve()) if options.against else (None,):
+        other = options.against.resolve() if options.against else None
+        for root in (None, other) if other or options.notifications else (None,):
             folder = Path(scratch, f"{len(systems)}")
             environment = Meter.environment(folder)
             cluster = Cluster.up(
                 folder / "dwd", nodes=options.nodes, profile=profile, root=root, environment=environment
             )
             ending.callback(cluster.down)
-            systems.append(System(cluster, folder))
+            receiver = ending.enter_context(receiving()) if options.notifications and not systems else None
+            systems.append(System(cluster, folder, receiver))
         for _ in range(IDLE_ROUNDS):
             with contextlib.ExitStack() as resting:
                 for system in systems:

@@ -737,7 +737,29 @@ groups:
       summary: Notifications of buckets do not arrive
       description: A webhook that is to be told of changes does not take its messages. The application behind it does not learn of new objects, and the events pile up.
       command: dwctl metrics query dwd.notifying.failed --by node
-      runbook: docs/s3.md
+      runbook: docs/notifications.md
+  - alert: NotificationOutboxFilling
+    expr: max by (cluster) (dwd_notifying_fullness) > 0.5
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Undelivered notifications near their bound
+      description: A webhook is down or too slow, and its events fill more than half of a shard's outbox. Once the outbox is full, the longest queue loses its oldest events. Writes go on.
+      command: dwctl worker list
+      runbook: docs/notifications.md
+  - alert: NotificationsDropped
+    expr: sum by (cluster) (((dwd_notifying_dropped_total unless dwd_notifying_dropped_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_notifying_dropped_total[15m])) >= 1
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: Notifications of buckets were lost
+      description: A shard's outbox was full, and its longest queue has lost its oldest events. The application behind that webhook never hears of those changes.
+      command: dwctl metrics query dwd.notifying.dropped --by node
+      runbook: docs/notifications.md
 - name: 'dwd: jobs, backups and drills'
   rules:
   - alert: JobStuck

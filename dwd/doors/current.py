@@ -14,6 +14,8 @@ CHANGES_CHARACTERS_MAX = 512 * 1024
 """A task that a request starts may outlive it, and must not fill it for ever."""
 
 _current: ContextVar[tuple[Seam, Request]] = ContextVar("dwd_request")
+WRITING: ContextVar[Request] = ContextVar("dwd_writing")
+"""HTTP doors set this around requests that may change objects. It costs less than `serving`."""
 
 
 @contextmanager
@@ -35,6 +37,12 @@ def served() -> Request:
     if (current := _current.get(None)) is None:
         raise InvariantViolation("asked for the request outside of one")
     return current[1]
+
+
+def changing() -> Request | None:
+    """Returns the request on whose behalf objects are changed, if there is one."""
+    current = _current.get(None)
+    return WRITING.get(None) if current is None else current[1]
 
 
 def changed(name: str, before: object, after: object) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Mapping
 
 from dwd.base.errors import DwError
-from dwd.doors.current import serving
+from dwd.doors.current import WRITING, serving
 from dwd.doors.request import Door, Effect, Request
 from dwd.doors.seam import BROKEN_OFF, Seam
 from dwd.gateway.core.head import RequestHead
@@ -75,6 +75,7 @@ def request_of(head: RequestHead, operation: Operation, record: AccessRecord) ->
 async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Reply:
     """Releases and finishes a request around `work`, which screens and admits it. Raises what these raise."""
     reply: Reply | None = None
+    outer = None if request.effect is _READ else WRITING.set(request)
     try:
         try:
             if request.effect is _POLICY:
@@ -103,5 +104,7 @@ async def answered(seam: Seam, request: Request, work: Awaitable[Reply]) -> Repl
             raise instead from None
         raise
     finally:
+        if outer is not None:
+            WRITING.reset(outer)
         seam.finish(request)
     return reply

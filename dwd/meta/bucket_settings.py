@@ -12,7 +12,7 @@ from typing import Protocol
 from dwd.base.errors import Unavailable
 from dwd.meta.core.control.commands import SetBucketAtRest
 from dwd.meta.core.control.document_commands import SetBucketDocument
-from dwd.meta.core.shard.commands import UnsealBucket
+from dwd.meta.core.shard.commands import ShardCommand, UnsealBucket
 from dwd.meta.deletion import Steps
 
 
@@ -30,10 +30,15 @@ async def change(
     if not steps.holders(name):
         raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
     changed = await steps.control(command, deadline=deadline)
-
-    async def tell_shards() -> None:
-        for group in steps.holders(name):
-            await steps.shard(group, UnsealBucket(bucket=name, bucket_epoch=changed.count), deadline=deadline)
-
     if tell:  # only this is repeated after a split: a conditional command would meet its own change
-        await steps.following(tell_shards, deadline=deadline)
+        await tell_shards(steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.count), deadline=deadline)
+
+
+async def tell_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:
+    """Sends a repeatable command to every shard of the bucket, also while shards split and merge."""
+
+    async def send() -> None:
+        for group in steps.holders(bucket):
+            await steps.shard(group, command, deadline=deadline)
+
+    await steps.following(send, deadline=deadline)

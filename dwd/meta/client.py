@@ -13,6 +13,8 @@ from typing import TypeVar, get_args
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
+from dwd.base.notifications import KIND as NOTIFICATION
+from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
@@ -27,6 +29,7 @@ from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
+from dwd.meta.core.shard.outbox.commands import SetSubscription
 from dwd.meta.core.shard.queries import GetCounts, KeyedQuery, ListAnswer, ListObjects, ListVersions, VersionsAnswer
 from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
@@ -103,13 +106,17 @@ class MetaClient:
             fence = current_fence()
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
 
-    async def keyed(self, command: KeyedCommand, *, deadline: float, once: Once | None = None) -> Receipt:
+    async def keyed(
+        self, command: KeyedCommand, *, deadline: float, once: Once | None = None, origin: RequestOrigin | None = None
+    ) -> Receipt:
         """Propose to the shard that owns the command's (bucket, key). `once`: unless another command of the same
         request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.once`).
         """
         owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
         return await self.following(
-            lambda: self._proposer.propose(owner(), command, deadline=deadline, fence=fence, once=once, owner=owner),
+            lambda: self._proposer.propose(
+                owner(), command, deadline=deadline, fence=fence, once=once, origin=origin, owner=owner
+            ),
             deadline=deadline,
         )
 
@@ -223,7 +230,11 @@ class MetaClient:
         `begun_under`: go on with the deletion of that epoch, or Conflict.
         """
         delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
+        notifies = NOTIFICATION in self._view.documents(name)
         await self.following(lambda: delete(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline)
+        if notifies:
+            with suppress(DwError):  # the bucket is gone all the same, and the worker objects.outbox ends its rules
+                await self._publish_notifications(name, deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """How objects of the bucket lie from now on; done once every shard knows. Raises NotFound, Conflict."""
@@ -236,6 +247,19 @@ class MetaClient:
         """Keep a document of the bucket; a `fenced` one is kept once every shard knows. Raises NotFound, Busy."""
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
         await bucket_settings.change(self, command, tell=fenced, deadline=deadline)
+        if kind == NOTIFICATION:
+            await self._publish_notifications(name, deadline)
+
+    async def _publish_notifications(self, bucket: str, deadline: float) -> None:
+        """Gives the bucket's shards the notification rules that control has now."""
+        await self.refresh_view(deadline=deadline)
+        if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
+            return
+        revision = self.position(CONTROL_GROUP)
+        row, kept = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
+        owner, rules = (row.owner, kept.document) if row and kept else ("", b"")
+        command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
+        await bucket_settings.tell_shards(self, bucket, command, deadline=deadline)
 
     def leads(self, group: GroupId) -> bool:
         """Whether this node's replica leads the group now."""

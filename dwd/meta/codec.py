@@ -18,6 +18,7 @@ from google.protobuf.message import DecodeError, Message
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
 from dwd.base.limits import COMMAND_BYTES_MAX
+from dwd.base.notifications import RequestOrigin
 from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession
 from dwd.meta.core.control import commands as control_commands
 from dwd.meta.core.control import job_queries
@@ -36,6 +37,7 @@ from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
 from dwd.meta.core.shard.bundles import commands as bundle_commands
 from dwd.meta.core.shard.history import commands as history_commands
+from dwd.meta.core.shard.outbox import commands as outbox_commands
 from dwd.meta.core.shard.placing import commands as placing_commands
 from dwd.meta.core.shard.resharding import commands as resharding_commands
 from dwd.meta.core.shard.scanning import queries as scanning_queries
@@ -56,6 +58,7 @@ from dwd.pb.meta.v1 import (
     history_pb2,
     meta_pb2,
     migrations_pb2,
+    outbox_pb2,
     placing_pb2,
     records_pb2,
     resharding_pb2,
@@ -84,6 +87,7 @@ _MESSAGES = (
     meta_pb2,
     migrations_pb2,
     offers_pb2,
+    outbox_pb2,
     quorum_pb2,
     probes_pb2,
     placing_pb2,
@@ -290,6 +294,7 @@ _QUERIES = _query_kinds(
     federation_commands,
     trail_commands,
     migration_commands,
+    outbox_commands,
 )
 _COMMANDS: tuple[type[Any], ...] = (
     RegisterSession,
@@ -301,6 +306,7 @@ _COMMANDS: tuple[type[Any], ...] = (
     *typing.get_args(trail_commands.TrailCommand),
 )
 _fences = plan_of(Fence)
+_origins = plan_of(RequestOrigin)
 _onces = plan_of(Once)
 _commands = _Union(meta_pb2.Envelope, "command", _COMMANDS)
 _questions = _Union(meta_pb2.Question, "question", _QUERIES)
@@ -318,6 +324,7 @@ def encode_envelope(envelope: Envelope) -> bytes:
         version=envelope.version,
         fence=None if fence is None else _fences.to_wire(fence),
         once=None if once is None else _onces.to_wire(once),
+        origin=None if envelope.origin is None else _origins.to_wire(envelope.origin),
     )
     if len(encoded) > COMMAND_BYTES_MAX:
         raise InvariantViolation(f"a {type(envelope.command).__name__} of {len(encoded)} bytes")
@@ -336,6 +343,7 @@ def decode_envelope(encoded: bytes) -> Envelope:
         command=found,
         fence=_fences.from_wire(message.fence) if message.HasField("fence") else None,
         once=_onces.from_wire(message.once) if message.HasField("once") else None,
+        origin=_origins.from_wire(message.origin) if message.HasField("origin") else None,
     )
 
 

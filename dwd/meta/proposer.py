@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, DeadlineExceeded, DwError, OutcomeUnknown, WrongShard
 from dwd.base.ids import ID_BITS, GroupId
+from dwd.base.notifications import RequestOrigin
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
 from dwd.meta.core.fencing import Fence
@@ -77,6 +78,7 @@ class Proposer:
         deadline: float,
         fence: Fence | None = None,
         once: Once | None = None,
+        origin: RequestOrigin | None = None,
         owner: Callable[[], GroupId] | None = None,
         seen_version: int = OLDEST,
     ) -> Receipt:
@@ -100,6 +102,7 @@ class Proposer:
                     command=command,
                     fence=fence,
                     once=once,
+                    origin=origin,
                 )
                 payload = encode_envelope(envelope)
                 outcome, ambiguous = await self._router.propose(group, payload, deadline=deadline)

@@ -89,6 +89,7 @@ WOKEN_BY_CONTROL = (
     "node.certificate",
     "node.window",
     "objects.notify",
+    "objects.outbox",
     "blocks.walk",
     "blocks.layout",
     "blocks.fence",
@@ -110,6 +111,7 @@ PACES = {
     "backup.archive": PACE_FULL,
     "blocks.repair": PACE_FULL,
     "objects.notify": PACE_FULL,
+    "objects.outbox": PACE_FULL,
 }
 """Of workers that do not go at the default pace: most of these spend their time waiting for others, and their delay is
 a group's risk. Repair is paced by the devices (dwd.devices.pacing)."""

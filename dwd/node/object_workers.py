@@ -13,6 +13,7 @@ from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.view import ControlView
 from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
+from dwd.notifying.outbox_worker import OutboxWorker
 from dwd.notifying.webhook import HttpPoster, Webhook
 from dwd.notifying.worker import NotifyWorker
 from dwd.runtime.tasks import Tasks
@@ -33,12 +34,15 @@ def object_workers(
 ) -> tuple[Worker, ...]:
     """Make the workers that look after objects. Each rests on nodes that lead no shard."""
     meta, clock = metadata.client, essentials.clock
+    outbox = OutboxWorker(meta=meta, clock=clock)
+    _ = tasks.spawn(outbox.export(), name="outbox gauges")
     return (
         LifecycleWorker(meta=meta, clock=clock),
         ClassWorker(meta=meta, catalogue=catalogue, store=store, clock=clock),
         RestoreWorker(meta=meta, clock=clock),
         DepotSweep(meta=meta, depots=depots, clock=clock),
         _notify_worker(essentials, metadata, tasks),
+        outbox,
     )
 
 

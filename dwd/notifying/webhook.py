@@ -31,6 +31,11 @@ class Webhook:
     authority: bytes = b""
     secret: str = field(default="", repr=False)
 
+    @property
+    def remote(self) -> str:
+        """The name for logs and errors. It lacks the path, which may be a secret."""
+        return self.name.partition("/")[0]
+
 
 class Poster(Protocol):
     """Tells webhooks."""
@@ -46,7 +51,7 @@ class HttpPoster:
     async def post(self, webhook: Webhook, body: bytes) -> None:
         async with self._posted(webhook, body) as answer:
             if answer.status // 100 != 2:
-                raise _failed(webhook, f"it answered {answer.status}")
+                raise _failed(webhook, f"it answered {answer.status}", status=answer.status)
 
     async def ask(self, webhook: Webhook, body: bytes, *, bytes_max: int) -> bytes:
         """Returns the body of an answer 200. Raises Conflict notifying.webhook_declined for any other answer, and
@@ -80,14 +85,15 @@ class HttpPoster:
             raise _failed(webhook, error.message) from error
 
 
-def _failed(webhook: Webhook, why: str) -> Unavailable:
+def _failed(webhook: Webhook, why: str, **fields: int) -> Unavailable:
     return Unavailable(
         "notifying.webhook_failed",
-        f"webhook {webhook.name} was not told: {why}",
+        f"webhook {webhook.remote} was not told: {why}",
         hint="it is told again until it answers 2xx; `dwctl remote list` shows where it is",
+        **fields,
     )
 
 
 def _declined(webhook: Webhook, why: str) -> Conflict:
     hint = "it is asked again later, and must answer 200 with a Content-Length"
-    return Conflict("notifying.webhook_declined", f"webhook {webhook.name} {why}", hint=hint)
+    return Conflict("notifying.webhook_declined", f"webhook {webhook.remote} {why}", hint=hint)

@@ -1,8 +1,4 @@
-"""Follows the change feeds of the shards led here, and tells webhooks, side by side: one that fails or is slow holds up
-its own messages alone.
-
-Between two looks the feed keeps the latest state of a key alone: two quick writes of one key may come as one message.
-"""
+"""Sends the events of the shards led here to their webhooks. One that fails or is slow holds up no other."""
 
 from __future__ import annotations
 
@@ -13,11 +9,12 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Corrupt, DwError, NotFound
+from dwd.base.errors import Corrupt, DwError, NotFound, WrongShard
+from dwd.base.notifications import KIND, Rule, decode_rules
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
-from dwd.notifying.core.rules import KIND, Rule, decode_rules
-from dwd.notifying.messenger import TURN_SECONDS, Messenger
+from dwd.notifying.outboxes import Outboxes
+from dwd.notifying.sender import TURN_SECONDS, Queue, Sender
 from dwd.notifying.webhook import Poster, Webhook
 from dwd.observability.metrics import Audience, counter
 from dwd.runtime.tasks import Tasks
@@ -25,7 +22,7 @@ from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 WEBHOOKS_AT_ONCE = 16
-"""Only so many slow ones together hold up the rest."""
+"""Only so many slow ones together hold up the rest. Those that have failed share as many slots of their own."""
 BUCKETS_A_PIECE = 50
 LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
@@ -69,39 +66,50 @@ class NotifyWorker:
         self._webhook_of, self._region = webhook_of, region
         self._rules: tuple[Sequence[str], RulesOf] = ((), {})
         """The buckets with rules as they were read last, and those rules."""
-        self._messengers: dict[str, Messenger] = {}
+        self._outboxes = Outboxes(meta, clock)
+        self._queues: dict[str, list[Queue]] = {}
+        """Those that had events at the last look, by webhook."""
+        self._senders: dict[str, Sender] = {}
         self._pauses: dict[str, _Pause] = {}
         self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
+        self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._turns: dict[str, asyncio.Task[bool]] = {}
         """Those under way, by webhook."""
         self._trouble: list[Exception] = []
         """What turns failed with since `work` raised it last."""
+        self._raised = False
 
     @property
     def idle_seconds(self) -> float:
         """Long while nobody wants to hear anything: a change of control wakes the worker."""
-        return LOOK_SECONDS if self._rules[1] else REST_SECONDS
+        return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 
     async def work(self) -> Progress:
         """Begin a turn of each webhook that has none, and wait a moment for all to end. Raises the first failure."""
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
             self._rules = (names, await in_turns(self._read(names)))
+        found, self._queues = await self._outboxes.queues(), {}
+        for group, queues in found.items():
+            for queue in queues:
+                self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
         if any(map(self._meta.leads, self._meta.shards())):
-            for name in {*self._rules[1], *self._messengers} - self._turns.keys():
-                self._turns[name] = self._tasks.spawn(self._turn(name), name=f"{self.name} {name}")
+            for name in {*self._rules[1], *self._queues, *self._senders} - self._turns.keys():
+                self._turns[name] = self._tasks.spawn(self._turn(name), name=self.name)
         if not self._turns:
             return Progress.IDLE
         ended, _ = await asyncio.wait(self._turns.values(), timeout=LOOK_SECONDS)
         self._turns = {name: turn for name, turn in self._turns.items() if turn not in ended}
-        if self._trouble:
+        # Failures in a row would make the whole worker back off, and so hold up the webhooks that are well.
+        self._raised = bool(self._trouble) and not self._raised
+        if self._raised:
             first, self._trouble = self._trouble[0], []
             raise first
         return Progress.BUSY if self._turns or any(turn.result() for turn in ended) else Progress.IDLE
 
     async def _turn(self, name: str) -> bool:
         """Tell the webhook page after page, for a while; whether there may be more."""
-        async with self._slots:
+        async with self._retry_slots if name in self._pauses else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
             try:
                 while await self._tell(name):
@@ -114,10 +122,10 @@ class NotifyWorker:
     async def _tell(self, name: str) -> bool:
         """Tell the webhook a page, unless it is to be left alone; whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
-        rules, messenger = self._rules[1].get(name), self._messenger(name)
-        if rules is None:
-            await messenger.forget(led)
-            del self._messengers[name]
+        rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)
+        if not rules and not queues:
+            await sender.feed.forget(led)
+            del self._senders[name]
             _ = self._pauses.pop(name, None)
             return False
         pause, webhook = self._pauses.get(name), None
@@ -126,22 +134,26 @@ class NotifyWorker:
             if pause is not None and pause.webhook == webhook and self._clock.monotonic() < pause.until:
                 return False
             if webhook is None:
-                raise _missing(name, rules)
-            more = await messenger.tell(webhook, rules, led)
-        except DwError:
+                raise _missing(name.partition("/")[0], min(rules) if rules else queues[0][1])
+            more = await sender.send(webhook, rules, led, queues)
+        except WrongShard:  # its children have the events
+            return False
+        except DwError as error:
             _FAILED.add(1)
             seconds = PAUSE_SECONDS_MIN if pause is None else min(PAUSE_SECONDS_MAX, 2 * pause.seconds)
             self._pauses[name] = _Pause(webhook=webhook, until=self._clock.monotonic() + seconds, seconds=seconds)
+            if error.code in {"notifying.webhook_failed", "notifying.webhook_missing"}:
+                await sender.discard_unwanted(queues, remote_exists=webhook is not None)
             raise
         _ = self._pauses.pop(name, None)
         return more
 
-    def _messenger(self, name: str) -> Messenger:
-        if name not in self._messengers:
-            self._messengers[name] = Messenger(
+    def _sender(self, name: str) -> Sender:
+        if name not in self._senders:
+            self._senders[name] = Sender(
                 meta=self._meta, clock=self._clock, poster=self._poster, region=self._region, name=name
             )
-        return self._messengers[name]
+        return self._senders[name]
 
     def _read(self, names: Sequence[str]) -> Work[RulesOf]:
         """Those of the buckets `names`."""
@@ -157,10 +169,10 @@ class NotifyWorker:
         return found
 
 
-def _missing(name: str, rules: Mapping[str, Sequence[Rule]]) -> NotFound:
+def _missing(remote: str, bucket: str) -> NotFound:
     """The error that `dwctl worker list` and the log show."""
     return NotFound(
         "notifying.webhook_missing",
-        f"bucket {min(rules)} tells webhook {name}, which does not exist",
-        hint=f"`dwctl remote add {name.partition('/')[0]}` says where it is",
+        f"bucket {bucket} tells webhook {remote}, which does not exist",
+        hint=f"`dwctl remote add {remote}` says where it is",
     )

@@ -41,6 +41,7 @@ from dwd.objects.core.locking import decode_rule, lock_of
 from dwd.objects.core.version_names import version_name
 from dwd.objects.judges import Judges
 from dwd.objects.keeping import keeping_of, retained
+from dwd.objects.origins import origin_for
 from dwd.objects.quotas import Quotas
 from dwd.objects.region_gate import RegionGate
 from dwd.objects.regions_port import Change, RegionsSocket, plugged
@@ -163,7 +164,7 @@ def _commit(
 ) -> Awaitable[Receipt]:
     if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
         return plugged(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
-    return context.meta.keyed(command, deadline=deadline, once=once)
+    return context.meta.keyed(command, deadline=deadline, once=once, origin=origin_for(context.meta, row))
 
 
 def _for_policy(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:

@@ -10,6 +10,8 @@ from dwd.base.classification import CLASSIFICATION
 from dwd.base.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.notifications import KIND as NOTIFICATION
+from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules
 from dwd.base.pacts import not_offered
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
@@ -18,6 +20,7 @@ from dwd.doors.current import changed, is_serving
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
+from dwd.meta.core.since import TOO_EARLY
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, upgrade_under_way
 from dwd.objects.core.encryption_options import (
@@ -29,9 +32,7 @@ from dwd.objects.values import Caller
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
 """Kinds that nodes of an earlier version of control would not go by."""
 _REPLACES_VERSION = 17
-_WITH_WEBHOOKS = "notification"
-"""The path of a webhook may be its secret."""
-FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION})
+FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
 """Kinds that writes go by: acknowledged once no shard takes a write that went by the earlier one."""
 
 
@@ -91,6 +92,8 @@ async def keep_document(
 ) -> None:
     """Whoever asks. When this returns, this node's copy of control has the document."""
     require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
+    if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
+        _require_told_by_feed(document)
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
@@ -105,6 +108,8 @@ async def keep_document(
             )
             break
         except Conflict as error:
+            if error.code == TOO_EARLY:  # a shard is raised a moment after control
+                raise upgrade_under_way() from error
             if not looks or error.code != "meta.document_changed":
                 raise
     if before is not None:
@@ -112,9 +117,14 @@ async def keep_document(
     await context.meta.refresh_view(deadline=deadline)
 
 
+def _require_told_by_feed(rules: bytes) -> None:
+    if not all(OFFERED_BY_FEED.issuperset(rule.events) for rule in decode_rules(rules)):
+        raise upgrade_under_way()
+
+
 def _told(kind: str, document: bytes) -> str:
-    """Returns a document as the audit trail keeps it."""
-    if document and (kind == _WITH_WEBHOOKS or len(document) > TEXT_BYTES_MAX):
+    """Returns a document as the audit trail keeps it. The path of a webhook may be its secret."""
+    if document and (kind == NOTIFICATION or len(document) > TEXT_BYTES_MAX):
         return f"sha256:{sha256(document).hexdigest()}"
     return redact_text(document.decode(errors="backslashreplace"))[0]
 

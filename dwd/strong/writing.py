@@ -24,6 +24,7 @@ from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.strong.commands import DropDraft
 from dwd.meta.core.shard.strong.rows import Fate
 from dwd.meta.core.shard.version_commands import DeleteVersion
+from dwd.objects.origins import origin_for
 from dwd.objects.regions_port import DRAFTED_FIELD, Change
 from dwd.strong.carriage import Carriage
 from dwd.strong.core import decrees
@@ -54,7 +55,7 @@ class Writing:
             once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
         try:
             drafting = replace(command, era=pact.era, precondition=decrees.ANY)
-            receipt = await self._meta.keyed(drafting, once=once, deadline=deadline)
+            receipt = await self._meta.keyed(drafting, once=once, origin=origin_for(self._meta, row), deadline=deadline)
         except DwError as error:
             if earlier := receipt_of(error):
                 existed = await self.resume(pact, row, key, earlier.count, condition, deadline=deadline)

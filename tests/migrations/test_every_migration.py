@@ -29,7 +29,10 @@ from tests.migrations.samples import SAMPLES, binary
 from tests.migrations.subject import BATCH_ROWS, Subject
 from tests.twins.meta_group import SHARD
 
-RELEASED = {1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4"}
+RELEASED = {
+    1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4",
+    2: "414d537d767a92fcdc85546a4f95c602ef41e9e3850b3a485a100ae9d193657c",
+}
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40
 KNOWN = binary(*SAMPLES)

@@ -62,17 +62,14 @@ def test_objects_expire_by_rule_and_a_webhook_hears_of_it(clients: Clients, hook
     s3.create_bucket(Bucket=BUCKET)
     clients.cluster.dwctl("remote", "add", "hook", "--endpoint", address, "--node-environment").good()
     catch_up(clients.cluster)
-    told = {"TopicArn": "arn:dwd:webhook:::hook/in/box", "Events": ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]}
+    told = {"TopicArn": "arn:dwd:webhook:::hook/in/box", "Events": ["s3:ObjectCreated:*", "s3:LifecycleExpiration:*"]}
     s3.put_bucket_notification_configuration(Bucket=BUCKET, NotificationConfiguration={"TopicConfigurations": [told]})
 
     rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "old/"}, "Expiration": {"Days": 1}}
     s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})
 
-    def is_listening() -> bool:
-        s3.put_object(Bucket=BUCKET, Key="kept", Body=b"data")
-        return ("/in/box", "ObjectCreated:Put", "kept") in hook.heard
-
-    until("the webhook hears of a write", is_listening)
+    s3.put_object(Bucket=BUCKET, Key="kept", Body=b"data")
+    until("the webhook hears of a write", lambda: ("/in/box", "ObjectCreated:Put", "kept") in hook.heard)
     s3.put_object(Bucket=BUCKET, Key="old/a", Body=b"data")
-    until("it hears that the object expired", lambda: ("/in/box", "ObjectRemoved:Delete", "old/a") in hook.heard)
+    until("it hears that the object expired", lambda: ("/in/box", "LifecycleExpiration:Delete", "old/a") in hook.heard)
     assert [one["Key"] for one in s3.list_objects_v2(Bucket=BUCKET)["Contents"]] == ["kept"]

@@ -44,7 +44,7 @@ class ObjectNode:
 
 @asynccontextmanager
 async def object_node(
-    root: Path, *, cluster: ClusterId = CLUSTER, authority: bytes = b"", shards: int = 1
+    root: Path, *, cluster: ClusterId = CLUSTER, authority: bytes = b"", shards: int = 1, version: int = NEWEST
 ) -> AsyncIterator[ObjectNode]:
     """One node that leads everything; its groups have the newest version, as those of a running cluster soon do."""
     failures: list[BaseException] = []
@@ -55,10 +55,10 @@ async def object_node(
             Tasks("objects", lambda _name, error: failures.append(error)) as tasks,
         ):
             meta = nodes[NodeId(1)].client
-            first, *others = range(OLDEST + 1, NEWEST + 1)
+            first, *others = range(OLDEST + 1, version + 1)
             for group in (CONTROL_GROUP, *meta.shards()):
                 await meta.set_version(group, first, deadline=soon())  # with a session, the others keep their order
-                await asyncio.gather(*(meta.set_version(group, version, deadline=soon()) for version in others))
+                await asyncio.gather(*(meta.set_version(group, later, deadline=soon()) for later in others))
             context = Context(
                 meta=meta,
                 blocks=shelf,

@@ -15,6 +15,7 @@ from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.lifecycle.core.days import DAY
 from dwd.meta.workers.version import VERSION_MAX
 from dwd.monitor.core.settings import SETTINGS as MONITOR_SETTINGS
+from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.placement.goals import GOAL
 from dwd.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
@@ -49,6 +50,7 @@ _DECLARED: tuple[AnySetting, ...] = (
     LOGOFF,
     *MONITOR_SETTINGS,
     INCIDENT_SILENCE,
+    OUTBOX_BYTES_MAX,
     PACE,
     PERIOD_DAYS,
     REVIEW_INTERVAL,

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.notifications import OFFERED, Rule
 from dwd.base.work import Work
-from dwd.notifying.core.rules import OFFERED, Rule
 from dwd.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
 from dwd.s3protocol.xml_write import document, element
 
@@ -46,7 +46,12 @@ def _rule(tree: Element, number: int) -> Rule:
         raise InvalidArgument(
             "s3.invalid_argument", f"The event is not offered: {(unknown or '')[:64]}", argument_name="Event"
         )
-    ends = dict(_ends(tree))
+    filters = list(_ends(tree))
+    ends = dict(filters)
+    if len(ends) < len(filters):
+        raise InvalidArgument(
+            "s3.invalid_argument", "A filter has at most one prefix and one suffix", argument_name="FilterRule"
+        )
     return Rule(
         rule_id=(text_of(tree, "Id") or f"rule-{number}")[:255],
         form=tree.name,

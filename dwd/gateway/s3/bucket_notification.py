@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from dwd.base.notifications import KIND, decode_rules, encode_rules
 from dwd.base.units import KIB
 from dwd.gateway.core.notifications import read_rules, rules_document
 from dwd.gateway.exchange import Exchange, Reply, xml_reply
-from dwd.notifying.core.rules import KIND, decode_rules, encode_rules
 
 DOCUMENT_BYTES_MAX = 128 * KIB
 

@@ -21,6 +21,7 @@ from dwd.base.errors import (
     DwError,
     InvariantViolation,
 )
+from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import once as answers
 from dwd.meta.core import versioning
 from dwd.meta.core.control import apply as control_apply
@@ -35,6 +36,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import Sessions
 from dwd.meta.core.shard import apply as shard_apply
 from dwd.meta.core.shard import fences
+from dwd.meta.core.shard.aging_commands import ExpireVersions
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
@@ -84,6 +86,8 @@ class Envelope:
     """Of a step of a job: under which lease it is sent."""
     once: Once | None = None
     """Of a request whose client may send it again, as another command."""
+    origin: RequestOrigin | None = None
+    """The request behind a change of a bucket that has notification rules."""
 
 
 class Commands(Protocol):
@@ -152,6 +156,8 @@ class ShardCommands:
         receipt = shard_apply.apply(self.shard, command, at)
         if self.shard.history.touched:
             self.shard.history.record(at)
+        if self.shard.outbox.changes:
+            self.shard.outbox.record(at, by_lifecycle=isinstance(command, ExpireVersions))
         return receipt
 
     def is_closed(self) -> bool:
@@ -226,6 +232,8 @@ class Engine:
             return error
         if remembered is not None:
             return decode_outcome(remembered)
+        if envelope.origin is not None:
+            at = At(index=at.index, stamp=at.stamp, configuration=at.configuration, origin=envelope.origin)
         outcome = self._execute_once(envelope, at)
         self._sessions.remember(envelope.session, envelope.sequence, encode_outcome(outcome))
         return outcome

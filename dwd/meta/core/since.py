@@ -10,6 +10,7 @@ import typing
 from collections.abc import Mapping
 
 from dwd.base.errors import Conflict
+from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.releases import SERIES
 from dwd.meta.core import once as answers
 from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
@@ -40,6 +41,7 @@ from dwd.meta.core.shard.commands import DELETE_SEEN_VERSION, DeleteSeen
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history import schema as history
 from dwd.meta.core.shard.history.commands import HistoryCommand
+from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.placing import trackers
 from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
@@ -81,6 +83,7 @@ SINCE: Mapping[type[object], int] = {
     RestoreVersion: classes.DEPOTS_VERSION,
     **dict.fromkeys(typing.get_args(trail.TrailCommand), trail.VERSION),
     **dict.fromkeys(typing.get_args(migrations.MigrationCommand), migrations.VERSION),
+    **dict.fromkeys(typing.get_args(OutboxCommand), OUTBOX_VERSION),
     DropCopies: DROP_COPIES_VERSION,
     MergeBuckets: MERGE_BUCKETS_VERSION,
 }

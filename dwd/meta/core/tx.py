@@ -9,6 +9,7 @@ from typing import Any, LiteralString, Protocol
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import LogIndex, Stamp
+from dwd.base.notifications import RequestOrigin
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
 Value = int | str | bytes | None
@@ -61,6 +62,8 @@ class At:
     stamp: Stamp
     configuration: Configuration = EMPTY_CONFIGURATION
     """The members of the group at that index."""
+    origin: RequestOrigin | None = None
+    """The request behind the command, where its envelope names one."""
 
 
 def has_table(reader: Reader, name: str) -> bool:

@@ -1,6 +1,7 @@
 """Keys that are written once, among those of the clients. No later write hides it when one of them is lost.
 
-Listings in small pages have to show each of them once, and a webhook that follows the change feed has to hear of each.
+Listings in small pages have to show each of them once, and two webhooks have to hear of each: one from the change feed,
+and one from the outbox. That one must also get the events of every key in order.
 """
 
 from __future__ import annotations
@@ -13,11 +14,12 @@ from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.notifications import Rule
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListObjects
-from dwd.notifying.core.rules import Rule
-from dwd.notifying.messenger import Messenger
+from dwd.notifying.feed_sender import FeedSender
+from dwd.notifying.sender import Sender
 from dwd.notifying.webhook import Webhook
 from dwd.runtime.worker import Progress
 from tests.sim.clients import BUCKET, PATIENCE_SECONDS
@@ -27,6 +29,8 @@ if TYPE_CHECKING:
 
 WEBHOOK = Webhook(name="hook", url="")
 RULES = {BUCKET: (Rule(rule_id="all", form="", webhook=WEBHOOK.name, events=("s3:ObjectCreated:*",)),)}
+QUEUED = Webhook(name="queued", url="")
+QUEUED_RULE = Rule(rule_id="all", form="", webhook=QUEUED.name, events=("s3:ObjectCreated:*", "s3:ObjectRemoved:*"))
 PAGES = (7, 30, 1_000)
 OPERATIONS_A_TURN = 3
 """The clients do so many operations for each one here."""
@@ -40,6 +44,8 @@ class Ledger:
         self._written = 0
         self.acknowledged: set[str] = set()
         self.heard: set[str] = set()
+        self.sequencers: dict[str, set[str]] = {}
+        """What the outbox has delivered, by key."""
 
     async def run(self) -> None:
         world = self._world
@@ -49,8 +55,17 @@ class Ledger:
                 tasks.create_task(self._act())
 
     async def post(self, webhook: Webhook, body: bytes) -> None:
-        del webhook
-        self.heard.update(record["s3"]["object"]["key"] for record in json.loads(body)["Records"])
+        for told in (record["s3"]["object"] for record in json.loads(body)["Records"]):
+            if webhook == WEBHOOK:
+                self.heard.add(told["key"])
+                continue
+            known = self.sequencers.setdefault(told["key"], set())
+            if told["sequencer"] not in known and told["sequencer"] < max(known, default=""):
+                self._world.watch.report("outbox", f"an event of {told['key']} came after a later one")
+            known.add(told["sequencer"])
+
+    def unheard(self) -> set[str]:
+        return self.acknowledged - self.heard.intersection(self.sequencers)
 
     async def listing(self, client: MetaClient) -> list[str]:
         """Lists the bucket page by page, and judges what it shows."""
@@ -84,15 +99,19 @@ class Ledger:
 
 
 class Follower:
-    """A worker around the daemon's `Messenger`. It is slow, so that shards close before it has told everything."""
+    """A worker around the daemon's senders. It is slow, so that shards close before it has told everything."""
 
     name = "sim.follower"
     idle_seconds = 1.5
 
     def __init__(self, client: MetaClient, clock: Clock, ledger: Ledger) -> None:
         self._client = client
-        self._messenger = Messenger(meta=client, clock=clock, poster=ledger, region="", name=WEBHOOK.name)
+        self._sender = Sender(meta=client, clock=clock, poster=ledger, region="", name=QUEUED.name)
+        self._feed = FeedSender(meta=client, clock=clock, poster=ledger, region="", name=WEBHOOK.name)
 
     async def work(self) -> Progress:
         led = [group for group in self._client.shards() if self._client.leads(group)]
-        return Progress.BUSY if await self._messenger.tell(WEBHOOK, RULES, led) else Progress.IDLE
+        self._feed.keep(led)
+        more = [await self._feed.send(group, WEBHOOK, RULES) for group in led]
+        more.append(await self._sender.send(QUEUED, {}, led, [(group, BUCKET) for group in led]))
+        return Progress.BUSY if any(more) else Progress.IDLE

@@ -15,12 +15,14 @@ from typing import Any
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
+from dwd.base.notifications import encode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core import membership, pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.aging_commands import GetCursor
 from dwd.meta.core.shard.cursors import NO_BUCKET
+from dwd.meta.core.shard.outbox.commands import SetSubscription
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -30,9 +32,10 @@ from dwd.raft.core.types import Configuration, MemberRole
 from dwd.raft.host.host import Host
 from dwd.raft.ports import StateHash, StateMachine
 from tests.sim import settle
+from tests.sim.clients import BUCKET
 from tests.sim.shards.checkers import Births, OnceInAllShards
 from tests.sim.shards.chronicle import Chronicle, Moment
-from tests.sim.shards.ledger import WEBHOOK, Ledger
+from tests.sim.shards.ledger import QUEUED_RULE, WEBHOOK, Ledger
 from tests.sim.shards.nemesis import ShardNemesis
 from tests.sim.shards.node import ShardNode
 from tests.sim.shards.operators import Operators
@@ -140,6 +143,8 @@ class ShardWorld(World):
         }
         if self.plan.layout in choices:
             await client.control(choices[self.plan.layout], deadline=deadline)
+        rules = SetSubscription(bucket=BUCKET, revision=1, owner="", rules=encode_rules([QUEUED_RULE]))
+        await client.shard(SHARD, rules, deadline=deadline)
         cursor = GetCursor(bucket=NO_BUCKET, name=WEBHOOK.name)
         while not (await client.read_group(SHARD, cursor, deadline=deadline)).value:  # noqa: ASYNC110 - another node
             await asyncio.sleep(LOOK_SECONDS)
@@ -198,8 +203,8 @@ class ShardWorld(World):
 
     async def _look_at_the_webhook(self) -> None:
         with suppress(AssertionError):
-            await self.wait_for("the webhook", lambda: self.ledger.acknowledged <= self.ledger.heard)
-        if missed := self.ledger.acknowledged - self.ledger.heard:
+            await self.wait_for("the webhook", lambda: not self.ledger.unheard())
+        if missed := self.ledger.unheard():
             self.watch.report("change feed", f"the webhook never heard of {sorted(missed)}")
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.notifications import Event, Rule, decode_rules, encode_rules
 from dwd.base.work import finish
 from dwd.gateway.core.notifications import read_rules, rules_document
-from dwd.notifying.core.rules import Event, Rule, decode_rules, encode_rules
 
 RULES = (
     Rule(
@@ -41,10 +41,13 @@ def test_rule_wants_events_and_names_alike() -> None:
     [
         "<QueueConfiguration><Queue>arn:aws:sqs:::q</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration>",
         "<QueueConfiguration><Queue>arn:dwd:webhook:::h</Queue></QueueConfiguration>",
-        "<QueueConfiguration><Queue>arn:dwd:webhook:::h</Queue><Event>s3:ObjectCreated:Copy</Event></QueueConfiguration>",
+        "<QueueConfiguration><Queue>arn:dwd:webhook:::h</Queue><Event>s3:Replication:*</Event></QueueConfiguration>",
         "<QueueConfiguration><Queue>arn:dwd:webhook:::</Queue><Event>s3:ObjectCreated:*</Event></QueueConfiguration>",
         "<QueueConfiguration><Queue>arn:dwd:webhook:::h h</Queue><Event>s3:ObjectCreated:Put</Event>",
         "<EventBridgeConfiguration></EventBridgeConfiguration>",
+        "<QueueConfiguration><Queue>arn:dwd:webhook:::h</Queue><Event>s3:ObjectCreated:*</Event><Filter><S3Key>"
+        + "<FilterRule><Name>prefix</Name><Value>a</Value></FilterRule>" * 2
+        + "</S3Key></Filter></QueueConfiguration>",
         "<Other></Other>",
     ],
 )

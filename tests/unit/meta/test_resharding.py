@@ -16,6 +16,7 @@ import pytest
 
 from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
 from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
+from dwd.base.notifications import Rule, encode_rules
 from dwd.base.versions import Versioning
 from dwd.dr.backup.holds import Hold
 from dwd.meta import codec, foreign_blocks, scanning
@@ -26,6 +27,8 @@ from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
 from dwd.meta.core.shard.history.commands import HISTORY_LOST, GetHolds, HistoryPage, ReleaseHold, ScanVersions, SetHold
+from dwd.meta.core.shard.outbox.commands import PeekQueue
+from dwd.meta.core.shard.outbox.rows import ROW_OVERHEAD_BYTES
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
@@ -524,6 +527,31 @@ def test_mirror_has_what_was_written_after_it_caught_up(tmp_path: Path) -> None:
     assert mirrors.advance([child]), "it did not begin anew"
     assert content_hash(mirrors.finish(child)) == content_hash(group.machine.live.path)
     group.close()
+
+
+def test_every_event_is_queued_once_at_every_step_of_a_split_and_a_merge(run: Any) -> None:
+    async def story(store: Store) -> None:
+        async def queued() -> list[str]:
+            heads = await store.ask_all(PeekQueue(bucket=BUCKET, webhook="hook", limit=100))
+            return sorted(event.key for head in heads for event in head.events)
+
+        rules = encode_rules([Rule(rule_id="all", form="", webhook="hook", events=("s3:ObjectCreated:*",))])
+        await store.objects.set_document(USER, BUCKET, "notification", rules, deadline=store.site.soon())
+        for key in (LEFT, RIGHT):
+            await store.put(key)
+        store.split()
+        for key in (LEFT, RIGHT):
+            await store.put(key)
+        for _ in store.trim_steps():
+            assert await queued() == [LEFT, LEFT, RIGHT, RIGHT]
+        store.merge()
+        await store.put(RIGHT)
+        assert await queued() == [LEFT, LEFT, RIGHT, RIGHT, RIGHT]
+        size = f"length(bucket) + length(webhook) + length(key) + length(details) + {ROW_OVERHEAD_BYTES}"
+        sums = store.site.rows(f"SELECT count(*), sum({size}) FROM outbox")
+        assert store.site.rows("SELECT events, bytes FROM outbox_queues") == sums
+
+    run(story)
 
 
 def test_every_table_of_a_shard_has_its_rule(tmp_path: Path) -> None:

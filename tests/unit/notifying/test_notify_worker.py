@@ -1,4 +1,4 @@
-"""Webhooks are told what happened, in order, once they can be reached, and by whoever leads the shard."""
+"""Before shards have an outbox, webhooks follow the change feed. What they lack survives an upgrade and a rollback."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.ids import stamp_of
+from dwd.base.ids import CONTROL_GROUP, stamp_of
+from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, encode_rules
 from dwd.base.versions import Versioning
+from dwd.meta.core.migrations.commands import LowerVersion
 from dwd.meta.core.shard.aging_commands import GetCursor
 from dwd.meta.core.shard.commands import TrimTombstones
-from dwd.notifying import messenger
+from dwd.notifying import feed_sender
 from dwd.notifying import worker as notify_worker
-from dwd.notifying.core.rules import KIND, Rule, encode_rules
-from dwd.notifying.messenger import KEPT_SECONDS
+from dwd.notifying.feed_sender import KEPT_SECONDS
+from dwd.notifying.outbox_worker import OutboxWorker
 from dwd.notifying.webhook import Webhook
 from dwd.notifying.worker import NotifyWorker
 from dwd.objects.values import Caller, ObjectHeaders
@@ -65,7 +67,7 @@ class Hook:
 
 @pytest.fixture
 async def node(tmp_path: Path) -> AsyncIterator[ObjectNode]:
-    async with object_node(tmp_path) as found:
+    async with object_node(tmp_path, version=OUTBOX_VERSION - 1) as found:
         await found.service.create_bucket(ADMIN, "bkt", deadline=soon())
         yield found
 
@@ -164,7 +166,7 @@ async def test_webhook_that_was_away_hears_everything_later_and_once(node: Objec
 async def test_nothing_is_lost_in_a_backlog_whose_objects_are_described_anew(
     node: ObjectNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(messenger, "PAGE", 3)
+    monkeypatch.setattr(feed_sender, "PAGE", 3)
     hook = Hook()
     await set_rules(node, RULE)
     found = worker(node, hook)
@@ -198,7 +200,7 @@ async def test_webhook_that_was_away_too_long_misses_old_deletions_alone(node: O
 
 
 async def test_silent_webhook_holds_up_no_other(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(messenger, "PAGE", 1)
+    monkeypatch.setattr(feed_sender, "PAGE", 1)
     monkeypatch.setattr(notify_worker, "LOOK_SECONDS", 0.01)
     hook = Hook()
     await set_rules(node, replace(RULE, rule_id="other", webhook="a silent one"), RULE)
@@ -255,6 +257,48 @@ async def test_cursor_moves_though_nobody_wanted_to_hear(node: ObjectNode) -> No
     await put(node, "out/b")
     await finish(telling)
     assert await cursor_of(node, rule.webhook) != before
+
+
+async def upgrade(node: ObjectNode) -> None:
+    for group in (CONTROL_GROUP, SHARD):
+        await node.meta.set_version(group, OUTBOX_VERSION, deadline=soon())
+
+
+async def test_rules_and_undelivered_changes_carry_over_when_the_version_is_raised(node: ObjectNode) -> None:
+    hook = Hook()
+    await set_rules(node, RULE)
+    await finish(worker(node, hook))
+    await put(node, "in/old")
+    await upgrade(node)
+    await finish(worker(node, hook))  # the shard has no rules yet, so the cursor has to stay
+    await put(node, "in/between")
+    await OutboxWorker(meta=node.meta, clock=node.context.clock).work()
+    await node.service.describe(
+        ADMIN, "bkt", "in/between", lambda said: replace(said, tags={"a": "b"}), deadline=soon()
+    )
+    for _ in range(2):
+        await put(node, "in/new")
+    await finish(worker(node, hook))
+    assert [key for _, key in hook.names()] == ["in/old", "in/between", "in/new", "in/new"]
+    assert not (await node.meta.read_group(SHARD, GetCursor(bucket="", name="hook"), deadline=soon())).value
+
+
+async def test_queued_changes_come_from_the_feed_when_the_version_is_lowered(node: ObjectNode) -> None:
+    hook = Hook()
+    await upgrade(node)
+    await put(node, "in/before")
+    await set_rules(node, replace(RULE, webhook="hook/" + "long" * 30))
+    await put(node, "in/queued")
+    lowering: Any = LowerVersion(version=OUTBOX_VERSION - 1)
+    await node.meta.shard(SHARD, lowering, deadline=soon())
+    await finish(worker(node, hook))
+    assert hook.names() == [("ObjectCreated:Put", "in/queued")]
+
+
+async def test_events_that_the_feed_cannot_tell_are_refused(node: ObjectNode) -> None:
+    with pytest.raises(Unavailable, match="being upgraded"):
+        await set_rules(node, replace(RULE, events=("s3:ObjectTagging:*",)))
+    assert KIND not in node.meta.view.documents("bkt")
 
 
 async def cursor_of(node: ObjectNode, webhook: str) -> bytes:

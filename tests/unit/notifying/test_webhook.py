@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 import pytest
 from aiohttp import web
@@ -37,6 +39,31 @@ async def test_message_is_signed_with_the_key_of_the_remote(server: TestServer) 
 async def test_anything_but_2xx_is_a_failure(server: TestServer, path: str, secret: str) -> None:
     with pytest.raises(Unavailable, match="was not told"):
         await HttpPoster().post(Webhook(name="h", url=str(server.make_url(path)), secret=secret), b"{}")
+
+
+@pytest.mark.parametrize("whole", [True, False])
+async def test_answer_in_single_bytes_counts_when_it_ends_in_time(whole: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"{}")
+        text = b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
+        for byte in text if whole else text[:-2]:
+            writer.write(bytes([byte]))
+            await asyncio.sleep(0)
+        await reader.read()
+        writer.close()
+        ended.set()
+
+    ended = asyncio.Event()
+    async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
+        webhook = Webhook(name="h/secret-path", url=f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/")
+        if whole:
+            await HttpPoster().post(webhook, b"{}")
+        else:
+            monkeypatch.setattr("dwd.notifying.webhook.SECONDS", 0.2)
+            with pytest.raises(Unavailable, match="webhook h was not told: it did not answer within"):
+                await HttpPoster().post(webhook, b"{}")
+        with suppress(TimeoutError):  # on a slow machine the deadline may have come before the connection
+            await asyncio.wait_for(ended.wait(), 1)
 
 
 async def test_nobody_there_is_a_failure() -> None:

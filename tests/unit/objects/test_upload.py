@@ -13,7 +13,6 @@ import pytest
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.client import MetaClient
-from dwd.meta.core.once import Once
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DropStaged, PutObject, PutPart, StageBlocks
 from dwd.meta.core.shard.queries import GetCounts
@@ -45,12 +44,12 @@ def failing(monkeypatch: pytest.MonkeyPatch, command: type[Any], error: DwError,
     seen: list[Any] = []
     proposing = MetaClient.keyed
 
-    async def keyed(self: MetaClient, wanted: Any, *, deadline: float, once: Once | None = None) -> Receipt:
+    async def keyed(self: MetaClient, wanted: Any, **options: Any) -> Receipt:
         seen.append(wanted)
         if not isinstance(wanted, command):
-            return await proposing(self, wanted, deadline=deadline, once=once)
+            return await proposing(self, wanted, **options)
         if after:
-            await proposing(self, wanted, deadline=deadline, once=once)
+            await proposing(self, wanted, **options)
         raise error
 
     monkeypatch.setattr(MetaClient, "keyed", keyed)

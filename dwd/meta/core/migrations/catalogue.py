@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.meta.core.migrations import commands, ledger
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
+from dwd.meta.core.shard.outbox import schema as outbox
 
 MIGRATIONS = (
     Migration(
@@ -15,4 +16,5 @@ MIGRATIONS = (
         holds="NOT EXISTS (SELECT 1 FROM migrations)",
         backward=("DROP TABLE migrations",),
     ),
+    outbox.MIGRATION,
 )

@@ -28,6 +28,8 @@ from dwd.meta.core.shard.bundles import read as read_bundles
 from dwd.meta.core.shard.bundles.commands import FindBundle, FindNames, NextDueBundle
 from dwd.meta.core.shard.history import read as read_history
 from dwd.meta.core.shard.history.commands import HistoryPage, HistoryQuery, ScanVersions
+from dwd.meta.core.shard.outbox import read as read_outbox
+from dwd.meta.core.shard.outbox.commands import OutboxQuery
 from dwd.meta.core.shard.placing import read as read_placing
 from dwd.meta.core.shard.placing.commands import InspectVersions
 from dwd.meta.core.shard.resharding import read as read_resharding
@@ -74,6 +76,7 @@ LONG = (
     class_commands.DueBlocks,
     restore_commands.GetSchemeUse,
     *get_args(SharedQuery),
+    *get_args(OutboxQuery),
     ScanVersions,
     HistoryPage,
     FindBundle,
@@ -168,6 +171,8 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
             return read_placing.inspect(reader, query)
         case queries.GetFences():
             return read_fences.fences(reader)
+        case _ if isinstance(query, OutboxQuery):
+            return read_outbox.answer(reader, query)
         case _ if isinstance(query, ReshardingQuery):
             return read_resharding.answer(reader, query)
         case _ if isinstance(query, HistoryQuery):

@@ -29,6 +29,7 @@ from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history import holds
 from dwd.meta.core.shard.history.commands import HistoryCommand, ReleaseHold, SetHold, TrimHistory
+from dwd.meta.core.shard.outbox.commands import OutboxCommand, RemoveEvents, SetSubscription
 from dwd.meta.core.shard.placing import apply as placing
 from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil, PlaceVersions, PlacingCommand, StageSaved
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
@@ -122,11 +123,13 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
 
 
 def _apply_in_package(
-    shard: Shard, command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand, at: At
+    shard: Shard, command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand | OutboxCommand, at: At
 ) -> Receipt:
     match command:
         case CastVote() | EnactDecree() | DropDraft() | ClearNews() | AdoptVotes() | MarkPact() | SweepPacts():
             return strong.apply(shard, command, at)
+        case SetSubscription() | RemoveEvents():
+            return shard.outbox.apply(command, at)
         case SetHold() | TrimHistory() | ReleaseHold():
             return holds.apply(shard, command, at)
         case PlaceVersions() | StageSaved() | OpenVigil() | CloseVigil():

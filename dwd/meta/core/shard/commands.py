@@ -17,6 +17,7 @@ from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.history.commands import HistoryCommand
+from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.resharding.commands import ReshardingCommand
@@ -385,4 +386,5 @@ ShardCommand = (
     | HistoryCommand
     | PlacingCommand
     | ReshardingCommand
+    | OutboxCommand
 )

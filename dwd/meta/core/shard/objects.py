@@ -6,10 +6,12 @@ from dataclasses import dataclass, replace
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import LogIndex, Stamp
+from dwd.base.notifications import Event
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
 from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.drain import release_manifest
+from dwd.meta.core.shard.outbox.rows import ObjectChange
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.shared import tracking
 from dwd.meta.core.shard.state import Shard
@@ -180,6 +182,8 @@ def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expir
     shard.use(bucket, objects=-1, size=-old.size)
     release(shard, bucket, key, NULL_VERSION, old, at)
     tracking.deleted(shard, bucket, key, NULL_VERSION, at, expired=expired)
+    if shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
 
 
 def remove_row(shard: Shard, bucket: str, key: bytes, at: At) -> None:

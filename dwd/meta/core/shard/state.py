@@ -17,6 +17,7 @@ from dwd.meta.core.shard import classes, holdings
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.commands import SALT_BYTES_MAX, SEALING_BYTES_MAX
 from dwd.meta.core.shard.history.recorder import Recorder
+from dwd.meta.core.shard.outbox.recorder import Outbox
 from dwd.meta.core.shard.placing.trackers import ChangeTrackers
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.bounds import Bounds
@@ -41,6 +42,7 @@ class Shard:
         self.tx = tx
         self.history = Recorder(tx)
         self.trackers = ChangeTrackers(tx)
+        self.outbox = Outbox(tx)
         self._usage: dict[str, list[int]] = {}
         self._layouts: dict[int, int] = {}
         self._holdings: dict[holdings.HoldingKey, int] = {}
@@ -94,6 +96,7 @@ class Shard:
         """Write the counts of the batch."""
         tx = self.tx
         self.history.flush()
+        self.outbox.flush()
         if self._usage:
             for bucket, counts in self._usage.items():
                 tx.run(

@@ -23,6 +23,7 @@ from dataclasses import dataclass
 from typing import LiteralString
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.notifications import Event
 from dwd.base.versions import (
     CURRENT,
     LATEST,
@@ -35,6 +36,8 @@ from dwd.base.versions import (
     is_draft,
 )
 from dwd.meta.core.shard import objects
+from dwd.meta.core.shard.outbox import edits
+from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
 from dwd.meta.core.shard.shared import noted, tracking
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
@@ -146,6 +149,9 @@ def write(
     at = tracking.dotted(shard, bucket, at)
     name = at.stamp if versioning is Versioning.ENABLED else NULL_VERSION
     tracking.written(shard, bucket, key, name, at, size=new.size, etag=new.etag)
+    if shard.outbox.watches(bucket):
+        version = CURRENT if versioning is Versioning.OFF else name
+        shard.outbox.add(bucket, key, creation(version, new.size, new.etag, new.part_count))
     if versioning is Versioning.OFF:
         objects.write(shard, bucket, key, new, old, at)
         return CURRENT
@@ -166,6 +172,8 @@ def write_marker(
     name = NULL_VERSION if is_null else at.stamp
     shard.history.touch(bucket, key, name)
     tracking.written(shard, bucket, key, name, at)
+    if shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, ObjectChange(Event.MARKED, name))
     shard.tx.run(
         "INSERT INTO versions VALUES (?, ?, ?, ?, 1, ?, 0, '', x'', '', 0, NULL, NULL, NULL, -1, x'', 0, 0, 0)",
         (bucket, key, at.stamp, int(is_null), at.index),
@@ -216,6 +224,8 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
         return
     _drop(shard, bucket, key, found, at)
     tracking.deleted(shard, bucket, key, found.name, at)
+    if shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, found.name))
     show_latest(shard, bucket, key, at)
 
 
@@ -271,6 +281,10 @@ def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock
 
 def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
     """Change the headers in the version's rows, wherever it stands."""
+    if shard.outbox.watches(bucket):
+        old, version = found.content, found.name if found.stored else CURRENT
+        for edit in edits.changes(old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag):
+            shard.outbox.add(bucket, key, edit)
     shard.history.touch(bucket, key, found.name)
     change = "SET headers = ?, changed = ? WHERE bucket = ? AND key = ?"
     values = (headers, at.index, bucket, key)

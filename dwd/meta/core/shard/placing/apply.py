@@ -133,7 +133,16 @@ def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_i
     bucket, key, content = command.bucket, one.slot.key.encode(), one.content
     new = replace(arrival.take(shard, _arriving(command, one), content, at), inline_id=inline_id)
     if not one.over or command.versioning is Versioning.OFF:
-        slots.refill(shard, bucket, one.slot, (content, new), at, versioning=command.versioning, keep_as=0)
+        slots.refill(
+            shard,
+            bucket,
+            one.slot,
+            (content, new),
+            at,
+            versioning=command.versioning,
+            keep_as=0,
+            notifies=not one.repairs,
+        )
         if one.repairs:  # other regions have this version already
             return
         dotted = tracking.dotted(shard, bucket, at)

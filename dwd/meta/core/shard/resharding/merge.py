@@ -15,7 +15,7 @@ from dwd.meta.core.shard.commands import AckGc, Drain
 from dwd.meta.core.shard.history import holds
 from dwd.meta.core.shard.history.commands import ReleaseHold
 from dwd.meta.core.shard.history.schema import INHERITED_VERSION
-from dwd.meta.core.shard.resharding import merge_followers, merge_history
+from dwd.meta.core.shard.resharding import merge_followers, merge_history, merge_outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Tx, has_version
@@ -46,7 +46,10 @@ COMBINED = {
 """Tables in which both may have a row of one primary key, and what is done then."""
 EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
 """Tables that the child begins without rows in. A restore then has to begin again."""
-BY_HAND = ("bounds", "sessions", "answered", "migrations", *merge_followers.TABLES, *merge_history.TABLES)
+BY_HAND = (
+    *("bounds", "sessions", "answered", "migrations"),
+    *(*merge_followers.TABLES, *merge_history.TABLES, *merge_outbox.TABLES),
+)
 """The rest. A test holds that these four name every table of a shard."""
 
 _NAMING_INLINE = ("objects", "versions", "displaced", "drafts", "history")
@@ -92,6 +95,7 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     index = _renumber_inline(tx, at.index)
     merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
     merge_history.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
+    merge_outbox.absorb(tx, cut, At(index=index, stamp=at.stamp))
     for table in DISJOINT:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
     for table, action in COMBINED.items():

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.meta.core.shard.history.schema import INHERITED_VERSION
+from dwd.meta.core.shard.outbox import schema as outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.tx import Tx, has_version
 
@@ -42,6 +43,8 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
         tx.run("UPDATE holds SET broken = 1")
     for table, goes in _BY_BUCKET.items():
         tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {goes}", _outside(tx, table, bounds))
+    if outbox.exists(tx):
+        tx.run_many("DELETE FROM subscriptions WHERE bucket = ?", _outside(tx, "subscriptions", bounds))
     tx.run_many(
         "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",
         _outside(tx, "buckets", bounds),

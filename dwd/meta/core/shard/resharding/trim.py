@@ -14,6 +14,7 @@ from typing import LiteralString
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId
+from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.sql_text import placeholders
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import drain, extents, references
@@ -23,7 +24,7 @@ from dwd.meta.core.shard.resharding.bounds import OWN
 from dwd.meta.core.shard.resharding.commands import TrimShard
 from dwd.meta.core.shard.shared import entries
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At, Row
+from dwd.meta.core.tx import At, Row, has_version
 
 LOOKS_A_ROW = 8
 """So many rows are looked at for the cost of one that goes."""
@@ -75,9 +76,13 @@ class _Walk:
     remove: Remove = _nothing_else
     stays: LiteralString = _OWN
     deletes: bool = True
+    since: int = 0
+    """The active version from which on the table exists."""
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         """Returns the rows touched, and whether some may be left."""
+        if not has_version(shard.tx, self.since):
+            return 0, False
         cursor = _CURSOR[: self.primary_key.count(",") + 1]
         names, marks = ", ".join(cursor), placeholders(len(cursor))
         (after,) = shard.tx.rows(f"SELECT {names} FROM trimming")
@@ -192,6 +197,11 @@ def _entry(shard: Shard, row: Row, _at: At) -> int:
     return 1
 
 
+def _event(shard: Shard, row: Row, _at: At) -> int:
+    shard.outbox.count(row[0], row[1], -1, -row[4])
+    return 0
+
+
 _BYTES = "inline_id, blocks, manifest"
 STAGES = (
     _Ends("objects", "bucket, key, version", _BYTES, _latest),
@@ -212,5 +222,7 @@ STAGES = (
     _Walk("touches", "job, bucket, key, name"),
     _Walk("votes", "era, key", stays=_OWN_IN_ERA),
     _Walk("news", "era, region, key", stays=_OWN_IN_ERA),
+    _Walk("outbox", "bucket, webhook, position, key", "length(key) + length(details)", _event, since=OUTBOX_VERSION),
+    _Walk("outbox_drafts", "bucket, key, replicated, dot", since=OUTBOX_VERSION),
 )
 """A trim takes these in order. A shard keeps its place among them, so a released order never changes."""

@@ -30,7 +30,7 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
         if copy.withdrawn:
             dropped += _withdraw(shard, bucket, entry, copy.lost_to, at)
         elif not tx.row(_OWED, (bucket, key, copy.slot.name)):
-            _vacate(shard, bucket, entry, at, keep_as=0)
+            _vacate(shard, bucket, entry, at, keep_as=0, notifies=False)  # the object lives on in other regions
             entries.uncount(tx, bucket, entry)
             which = (bucket, merkle.leaf_of(key), key, copy.slot.name)
             tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", which)
@@ -46,13 +46,13 @@ def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at:
             return False
         if lost_to and not found.marker and not is_displaced(slot.name):
             keep_as = losers.record(shard, bucket, slot.key, entry.register, Register(dot=lost_to), found, at)
-    _vacate(shard, bucket, entry, at, keep_as=keep_as)
+    _vacate(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
     entries.put(shard, bucket, slot, Register(dot=lowest_dot(shard.region_for(bucket)), deleted=True), at, old=entry)
     return True
 
 
-def _vacate(shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: int) -> None:
+def _vacate(shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: int, notifies: bool) -> None:
     if not entry.register.deleted:
         versioned = shard.tx.row(_VERSIONED, (bucket, entry.slot.key.encode()))
         versioning = Versioning.ENABLED if versioned else Versioning.OFF
-        slots.refill(shard, bucket, entry.slot, None, at, versioning=versioning, keep_as=keep_as)
+        slots.refill(shard, bucket, entry.slot, None, at, versioning=versioning, keep_as=keep_as, notifies=notifies)

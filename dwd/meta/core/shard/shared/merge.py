@@ -20,6 +20,7 @@ from dwd.crdt.register import Register, merge
 from dwd.crdt.rulings import missed_edits, origin_of
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import quotas, versions
+from dwd.meta.core.shard.outbox import verdicts
 from dwd.meta.core.shard.shared import arrival, entries, losers, noted, shares, slots
 from dwd.meta.core.shard.shared.commands import MergeRemote
 from dwd.meta.core.shard.shared.conflict_commands import KEEP_EDITS_VERSION
@@ -58,6 +59,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
         keep_as = losers.give_way(shard, bucket, slot, here, there, found, at)
     coming = None if content is None else (content, arrival.take(shard, command, content, at))
     slots.refill(shard, bucket, slot, coming, at, versioning=command.versioning, keep_as=keep_as)
+    verdicts.hold_replicated(shard, bucket, slot.key.encode(), there.dot)
     size, etag = (0, "") if content is None else (content.size, content.etag)
     entries.put(shard, bucket, slot, there, at, old=old, size=size, etag=etag, source=command.source)
     _pass_edits_on(shard, command, here, at)

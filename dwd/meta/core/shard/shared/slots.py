@@ -6,9 +6,11 @@ Conflict records stand in the table `displaced`. They are no part of a bucket's 
 
 from __future__ import annotations
 
+from dwd.base.notifications import Event
 from dwd.base.sql_text import placeholders
-from dwd.base.versions import NULL_VERSION, Lock, Versioning, is_displaced
+from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_displaced
 from dwd.meta.core.shard import objects, versions
+from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
 from dwd.meta.core.shard.shared.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Value
@@ -84,8 +86,9 @@ def refill(
     *,
     versioning: Versioning,
     keep_as: int,
+    notifies: bool = True,
 ) -> None:
-    """Changes the rows of the slot, and with them what clients see of the key."""
+    """Changes the rows of the slot, and with them what clients see of the key. That is an event if it `notifies`."""
     key = slot.key.encode()
     shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
     visible = not is_displaced(slot.name)
@@ -105,3 +108,14 @@ def refill(
         objects.remove_row(shard, bucket, key, at)
     if versioned:
         versions.show_latest(shard, bucket, key, at)
+    if notifies and visible and (coming or found) and shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, _change(slot.name if versioned else CURRENT, coming))
+
+
+def _change(version: int, coming: tuple[Content, objects.NewObject] | None) -> ObjectChange:
+    if coming is None:
+        return ObjectChange(Event.DELETED, version)
+    content, new = coming
+    return (
+        ObjectChange(Event.MARKED, version) if content.marker else creation(version, new.size, new.etag, new.part_count)
+    )

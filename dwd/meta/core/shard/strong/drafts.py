@@ -10,11 +10,14 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
+from dwd.base.notifications import Event
 from dwd.base.pacts import changing
-from dwd.base.versions import NULL_VERSION, Versioning, draft_dot, draft_name
+from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_dot, draft_name
 from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects
+from dwd.meta.core.shard.outbox import verdicts
+from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.shard.shared import arrival, entries, noted, slots
 from dwd.meta.core.shard.shared.commands import STEP_ROWS, MergeRemote
@@ -36,6 +39,9 @@ def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at
     slot, kept = Slot(key=key, name=draft_name(dot)), new or _NOTHING
     content = Content(size=kept.size, etag=kept.etag, modified=dot, marker=new is None)
     slots.insert(shard, bucket, slot, content, kept, at)
+    if shard.outbox.watches(bucket):
+        change = creation(CURRENT, new.size, new.etag, new.part_count) if new else ObjectChange(Event.DELETED, CURRENT)
+        verdicts.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
     return slot.name
 
 
@@ -80,7 +86,7 @@ def as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     return SharedEntry(slot=slot, register=Register(dot=dot), size=size, etag=etag, changed=dot, since=dot, source=HERE)
 
 
-def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> bool:
+def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifies: bool) -> bool:
     """Has clients see a chosen decree, unless the feed has brought it or a later one. False: its bytes are not here."""
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)
@@ -95,9 +101,8 @@ def show(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> bool:
         coming = (Content(size=new.size, etag=new.etag, modified=decree.dot), new)
     # Versioning that was turned on while the pact began has the feed keep the null version among the others.
     kept = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
-    slots.refill(
-        shard, bucket, slot, coming, at, versioning=Versioning.SUSPENDED if kept else Versioning.OFF, keep_as=0
-    )
+    versioning = Versioning.SUSPENDED if kept else Versioning.OFF
+    slots.refill(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)
     register = Register(dot=decree.dot, vector=decree.vector, deleted=coming is None)
     entries.put(shard, bucket, slot, register, at, old=old, size=new.size, etag=new.etag)
     return True
@@ -116,6 +121,7 @@ def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
     slot = Slot(key=key, name=draft_name(draft))
     if draft > 0 and (found := slots.find(shard.tx, bucket, slot)):
         slots.vacate(shard, bucket, slot, found, at)
+        verdicts.forget_draft(shard, bucket, key.encode(), draft)
 
 
 def _copy_of(shard: Shard, held: objects.Present) -> objects.NewObject:

@@ -16,6 +16,7 @@ from dwd.base.pacts import PactState, changing
 from dwd.base.versions import DRAFTED
 from dwd.crdt.clock import require_in_time
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.outbox import verdicts
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong import drafts, pacts
 from dwd.meta.core.shard.strong.commands import AdoptVotes, CastVote, ClearNews, EnactDecree
@@ -63,7 +64,8 @@ def enact(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
     if shard.region_for(pact.bucket) in pact.holders and pacts.era_of(shard, pact.bucket) == pact.era:
-        if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at):
+        told = verdicts.release(shard, pact.bucket, command.key.encode(), command.decree)
+        if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at, notifies=not told):
             vote = replace(vote, shown=ballot)
         drafts.drop_judged(shard, pact.bucket, command.key, command.decree, at)
     _keep(shard.tx, pact.era, command.key, replace(vote, chosen=max(vote.chosen, ballot)))
@@ -103,8 +105,8 @@ def find(reader: Reader, era: int, key: str) -> KeyVote:
     if row is None:
         return KeyVote()
     dot, vector, etag, draft, floor, judged = json.loads(row[4])
-    verdicts = tuple(DraftVerdict(draft=one, fate=Fate(fate)) for one, fate in judged)
-    decree = Decree(dot=dot, vector=tuple(vector), etag=etag, draft=draft, floor=floor, verdicts=verdicts)
+    fates = tuple(DraftVerdict(draft=one, fate=Fate(fate)) for one, fate in judged)
+    decree = Decree(dot=dot, vector=tuple(vector), etag=etag, draft=draft, floor=floor, verdicts=fates)
     return KeyVote(promised=row[0], accepted=row[1], chosen=row[2], shown=row[3], decree=decree)
 
 

@@ -1,12 +1,11 @@
-"""Tells one webhook what changed in the shards led here.
+"""Sends one webhook the changes of shards that have no outbox yet, and what was left when they got one.
 
-It has a cursor in each shard, moved once it took what came before. So nothing is skipped and the order of a key is
-kept; what was taken just before a node died may come twice.
+It has a cursor in the change feed of each shard, as release 1.1 has. The feed keeps only the latest state of a key, and
+nothing about requests.
 """
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -14,32 +13,28 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt
-from dwd.base.ids import GroupId, LogIndex, Stamp, stamp_ms
+from dwd.base.ids import GroupId, LogIndex, Stamp
+from dwd.base.notifications import Event, Rule, cursor_name
 from dwd.base.versions import CURRENT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
-from dwd.meta.core.shard.cursors import NAME_CHARACTERS_MAX, NO_BUCKET, decode_place, encode_place
+from dwd.meta.core.shard.cursors import NO_BUCKET, decode_place, encode_place
+from dwd.meta.core.shard.outbox.commands import Subscription
+from dwd.meta.core.shard.outbox.rows import Details
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.rows import Change
-from dwd.notifying.core.records import Happening, message
-from dwd.notifying.core.rules import Event, Rule
+from dwd.notifying.core.records import ObjectEvent, message
+from dwd.notifying.outboxes import CALL_SECONDS, TOLD, subscriptions
 from dwd.notifying.webhook import Poster, Webhook
-from dwd.objects.core.version_names import version_name
-from dwd.observability.metrics import Audience, counter
-from dwd.s3protocol.dates import iso_date
 
-CALL_SECONDS = 10.0
 PAGE = 200
 """Changes looked at, and told, at a time."""
-TURN_SECONDS = 5.0
-"""After so long the other webhooks may go on: a slow one with many shards tells the rest of them in its next turn."""
 KEPT_SECONDS = 60.0
 """A cursor is kept at least so often, also where nobody wanted to hear anything: it must not fall behind the deletions
 that shards remember.
 """
 
-_TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 
@@ -61,34 +56,52 @@ class _Place:
     """Deletions that are to be told were forgotten."""
 
 
-class Messenger:
+class FeedSender:
     """One webhook. `name` is the one that rules give it."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
         self._meta, self._clock, self._poster = meta, clock, poster
-        self._region, self._name = region, name
-        self._cursor = _cursor(name)
+        self._region, self._remote = region, name.partition("/")[0]
+        self._cursor = cursor_name(name)
         self._places: dict[GroupId, _Place] = {}
-        self._last = GroupId(0)
-        """The shard whose turn it was."""
+        self.finished: set[GroupId] = set()
+        """The shards whose feed has nothing more for the webhook, so that their outbox may be sent."""
 
-    async def tell(self, webhook: Webhook, rules: Mapping[str, Sequence[Rule]], led: Collection[GroupId]) -> bool:
-        """Tell a page of each shard, of fewer where that takes long; whether there may be more. `rules`: by bucket."""
+    def keep(self, led: Collection[GroupId]) -> None:
+        """Forgets what it knows of shards that are led elsewhere."""
         self._places = {group: place for group, place in self._places.items() if group in led}
-        more, until = False, self._clock.monotonic() + TURN_SECONDS
-        for group in sorted(led, key=lambda one: (one <= self._last, one)):
-            if self._clock.monotonic() >= until:
-                return True
-            self._last = group
-            more |= await self._tell(group, webhook, rules)
-        return more
+        self.finished.intersection_update(led)
+
+    async def send(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
+        """Sends a page of a shard without an outbox, and returns whether there may be more. `rules` are by bucket."""
+        self.finished.discard(group)
+        return await self._tell(group, webhook, rules, {})
+
+    async def finish(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
+        """Does the same for the changes from before the shard's subscriptions. At their end it removes the cursor."""
+        query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
+        if (await self._meta.read_group(group, query, deadline=self._soon())).value:
+            recorded = await subscriptions(self._meta, group, deadline=self._soon())
+            more = await self._tell(group, webhook, rules, recorded)
+            if more or any(group in self._meta.holders(bucket) for bucket in rules.keys() - recorded.keys()):
+                return more
+            await self._keep(group, b"")
+        self._places.pop(group, None)
+        self.finished.add(group)
+        return False
 
     async def forget(self, led: Collection[GroupId]) -> None:
         """Nobody wants to tell the webhook anything any more: should it be named again, it hears of what comes then."""
-        for group in led:
+        for group in set(led) - self.finished:
             await self._keep(group, b"")
 
-    async def _tell(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
+    async def _tell(
+        self,
+        group: GroupId,
+        webhook: Webhook,
+        rules: Mapping[str, Sequence[Rule]],
+        recorded: Mapping[str, Subscription],
+    ) -> bool:
         position = self._meta.position(group)
         place = self._places.get(group)
         if place is None:
@@ -96,10 +109,11 @@ class Messenger:
         told, more = False, False
         if place.settled != position:
             page = await self._page(group, place)
-            wanted = _wanted(page.changes, place.stamp, rules)
+            changes = [one for one in page.changes if _is_due(one, place.stamp, recorded.get(one.bucket))]
+            wanted = [event for one in changes if (event := self._wanted(one, rules.get(one.bucket, ())))]
             if wanted:
                 await self._poster.post(webhook, message(wanted, self._region))
-                _TOLD.add(len(wanted))
+                TOLD.add(len(wanted))
             told, more = bool(wanted), page.more
             place.index = page.next_after
             place.latest = max(place.latest, *(change.stamp for change in page.changes), Stamp(0))
@@ -110,6 +124,14 @@ class Messenger:
             place.kept, place.kept_at = place.index, self._clock.monotonic()
         return more
 
+    def _wanted(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
+        event = _event(change)
+        if not (rule_ids := [rule.rule_id for rule in rules if rule.wants(event, change.key)]):
+            return None
+        row = self._meta.view.bucket(change.bucket)
+        details = Details(event, rule_ids, "" if row is None else row.owner, change.version, change.size, change.etag)
+        return ObjectEvent(change.bucket, change.key, change.changed, change.stamp, details)
+
     async def _page(self, group: GroupId, place: _Place) -> ChangesAnswer:
         """What changed behind the place. What was written is always there; deletions are forgotten after a day."""
         try:
@@ -117,7 +139,7 @@ class Messenger:
         except Conflict as error:
             if error.code != "meta.feed_truncated" or place.gaps:
                 raise
-            _log.error("a webhook was away too long: it does not hear of old deletions", webhook=self._name)
+            _log.error("a webhook was away too long: it does not hear of old deletions", remote=self._remote)
             place.gaps = True
             return await self._changes(group, place)
 
@@ -147,11 +169,6 @@ class Messenger:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _cursor(webhook: str) -> str:
-    """The name of its cursor, which has room for NAME_CHARACTERS_MAX: a long path is there by its digest."""
-    return webhook if len(webhook) <= NAME_CHARACTERS_MAX else hashlib.sha256(webhook.encode()).hexdigest()
-
-
 def _decode(value: bytes) -> tuple[LogIndex, Stamp]:
     """Raises Corrupt."""
     place = decode_place(value)
@@ -160,33 +177,14 @@ def _decode(value: bytes) -> tuple[LogIndex, Stamp]:
     return place
 
 
-def _wanted(
-    changes: Sequence[Change], told: Stamp, rules: Mapping[str, Sequence[Rule]]
-) -> list[tuple[Rule, Happening]]:
-    """What is to be told, in order of the log. What was `told` and then only described anew is no event."""
-    return [
-        (rule, _happening(change))
-        for change in changes
-        if change.deleted or change.stamp > told
-        for rule in rules.get(change.bucket, ())
-        if rule.wants(_event(change), change.key)
-    ]
+def _is_due(change: Change, told: Stamp, recorded: Subscription | None) -> bool:
+    """What was `told` and then only described anew is no event. What the outbox has recorded is sent from there."""
+    if recorded is not None and change.changed > recorded.since_index and change.stamp > recorded.since_stamp:
+        return False
+    return change.deleted or change.stamp > told
 
 
 def _event(change: Change) -> Event:
     if change.deleted:
         return Event.DELETED if change.version == CURRENT else Event.MARKED
     return Event.COMPLETED if change.part_count else Event.PUT
-
-
-def _happening(change: Change) -> Happening:
-    return Happening(
-        event=_event(change),
-        bucket=change.bucket,
-        key=change.key,
-        at=iso_date(stamp_ms(change.stamp)),
-        sequence=change.changed,
-        size=change.size,
-        etag=change.etag,
-        version=version_name(change.version),
-    )

@@ -1,0 +1,101 @@
+"""Notification rules of a bucket: which events go to which webhook.
+
+A webhook is a remote (`dwctl remote add`), named in S3's documents as arn:dwd:webhook:::NAME, with its path behind it
+where it has one: NAME/hooks/photos.
+Source: AWS PutBucketNotificationConfiguration, "Event notification types and destinations".
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from typing import Any
+
+from dwd.base.errors import Corrupt
+
+KIND = "notification"
+"""The bucket's document that holds its rules."""
+OUTBOX_VERSION = 19
+"""From this active version on, shards record every event. Before it, webhooks follow the change feed."""
+_CURSOR_CHARACTERS_MAX = 64
+
+
+class Event(StrEnum):
+    """What may happen to an object."""
+
+    PUT = "ObjectCreated:Put"
+    POSTED = "ObjectCreated:Post"
+    COPIED = "ObjectCreated:Copy"
+    COMPLETED = "ObjectCreated:CompleteMultipartUpload"
+    DELETED = "ObjectRemoved:Delete"
+    MARKED = "ObjectRemoved:DeleteMarkerCreated"
+    EXPIRED = "LifecycleExpiration:Delete"
+    EXPIRY_MARKED = "LifecycleExpiration:DeleteMarkerCreated"
+    TRANSITIONED = "LifecycleTransition"
+    TAGGED = "ObjectTagging:Put"
+    UNTAGGED = "ObjectTagging:Delete"
+    ACL_SET = "ObjectAcl:Put"
+    RESTORE_BEGUN = "ObjectRestore:Post"
+    RESTORED = "ObjectRestore:Completed"
+    RESTORE_EXPIRED = "ObjectRestore:Delete"
+
+
+_NAMES = {one: frozenset({f"s3:{one}", f"s3:{one.partition(':')[0]}:*"}) for one in Event}
+OFFERED = frozenset(name for names in _NAMES.values() for name in names)
+"""What a rule may name."""
+OFFERED_BY_FEED = _NAMES[Event.PUT] | _NAMES[Event.COMPLETED] | _NAMES[Event.DELETED] | _NAMES[Event.MARKED]
+"""What a rule may name before OUTBOX_VERSION."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RequestOrigin:
+    """The request that causes a change. `action` is such as "CopyObject"."""
+
+    action: str = ""
+    principal: str = ""
+    address: str = ""
+    request_id: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """`form` is the element it came in: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration."""
+
+    rule_id: str
+    form: str
+    webhook: str
+    events: tuple[str, ...]
+    prefix: str = ""
+    suffix: str = ""
+
+    def wants(self, event: Event, key: str) -> bool:
+        named = not _NAMES[event].isdisjoint(self.events)
+        return named and key.startswith(self.prefix) and key.endswith(self.suffix)
+
+
+def encode_rules(rules: Sequence[Rule]) -> bytes:
+    """As a bucket keeps them; empty for none."""
+    return json.dumps([asdict(rule) for rule in rules], separators=(",", ":")).encode() if rules else b""
+
+
+def decode_rules(kept: bytes) -> tuple[Rule, ...]:
+    """The inverse of `encode_rules`. Raises Corrupt."""
+    try:
+        return tuple(_rule(one) for one in json.loads(kept or b"[]"))
+    except (ValueError, TypeError, KeyError) as error:
+        raise Corrupt("notifying.rules_damaged", "the bucket's notification rules cannot be read") from error
+
+
+def cursor_name(webhook: str) -> str:
+    """Returns the name of the webhook's cursor in the change feed. A long path is there by its digest."""
+    return webhook if len(webhook) <= _CURSOR_CHARACTERS_MAX else hashlib.sha256(webhook.encode()).hexdigest()
+
+
+def _rule(fields: dict[str, Any]) -> Rule:
+    rule = Rule(**{**fields, "events": tuple(fields["events"])})
+    for text in (rule.rule_id, rule.webhook, rule.prefix, rule.suffix, *rule.events):
+        str.encode(text)  # raises for what is no text: shards must not fail on it in the middle of a command
+    return rule

@@ -1,0 +1,134 @@
+"""Writes events into the outbox, in the transaction of the command that causes them, and takes them out again.
+
+Invariants:
+* the positions of one key's events rise, also over splits and merges, because log indexes do;
+* after a `flush`, `outbox_queues` holds the sums of `outbox`, however the entries were cut into batches.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.notifications import Event, RequestOrigin, Rule, cursor_name, decode_rules
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.outbox import schema
+from dwd.meta.core.shard.outbox.commands import PAGE_MAX, OutboxCommand, RemoveEvents, SetSubscription
+from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, ROW_OVERHEAD_BYTES, Details, ObjectChange, encode_details
+from dwd.meta.core.tx import At, Tx
+
+CACHED_BUCKETS_MAX = 1_000
+
+_NO_ORIGIN = RequestOrigin()
+_BY_ACTION = {"CopyObject": Event.COPIED, "PostObject": Event.POSTED, "Browsing/RestoreObjectVersion": Event.COPIED}
+_BY_LIFECYCLE = {Event.DELETED: Event.EXPIRED, Event.MARKED: Event.EXPIRY_MARKED}
+_CREATIONS = (Event.PUT, Event.COMPLETED)
+_HEAD = "FROM outbox WHERE bucket = ? AND webhook = ? AND (position, key) <= (?, ?)"
+
+
+class _Subscription(NamedTuple):
+    owner: str
+    rules: tuple[Rule, ...]
+
+
+class Outbox:
+    """One for each `Shard`. Commands `add` their changes, and the engine has them recorded afterwards."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self.changes: list[tuple[str, bytes, ObjectChange]] = []
+        self._watched: set[str] | None = None
+        self._subscriptions: dict[str, _Subscription] = {}
+        self._sums: dict[tuple[str, str], list[int]] = {}
+
+    def watches(self, bucket: str) -> bool:
+        """Returns whether the bucket has notification rules."""
+        if self._watched is None:
+            statement = "SELECT bucket FROM subscriptions WHERE length(rules) > 0"
+            self._watched = {row[0] for row in self._tx.rows(statement)} if schema.exists(self._tx) else set()
+        return bucket in self._watched
+
+    def add(self, bucket: str, key: bytes, change: ObjectChange) -> None:
+        """Notes a change of a bucket that is watched. The command must not be refused after this."""
+        self.changes.append((bucket, key, change))
+
+    def record(self, at: At, *, by_lifecycle: bool) -> None:
+        """Queues each change of the command once for every webhook that wants it."""
+        changes, self.changes = self.changes, []
+        for position, (bucket, key, change) in enumerate(changes, at.index << ORDINAL_BITS):
+            event, version, size, etag, storage_class, until_unix_ms, origin = change
+            origin = origin or at.origin or _NO_ORIGIN
+            if by_lifecycle:
+                event = _BY_LIFECYCLE[event]
+            elif event in _CREATIONS:
+                event = _BY_ACTION.get(origin.action, event)
+            owner, rules = self._subscriptions.get(bucket) or self._load(bucket)
+            wanted: dict[str, list[str]] = {}
+            for rule in rules:
+                if rule.wants(event, key.decode()):
+                    wanted.setdefault(rule.webhook, []).append(rule.rule_id)
+            who = (origin.principal, origin.address, origin.request_id)
+            for webhook, ids in wanted.items():
+                text = encode_details(
+                    Details(event, ids, owner, version, size, etag, storage_class, until_unix_ms, *who)
+                )
+                row = (bucket, webhook, position, key, at.stamp, text)
+                self._tx.run("INSERT INTO outbox VALUES (?, ?, ?, ?, ?, ?)", row)
+                self.count(bucket, webhook, 1, len(key) + len(text))
+
+    def apply(self, command: OutboxCommand, at: At) -> Receipt:
+        """Raises InvalidArgument."""
+        if isinstance(command, RemoveEvents):
+            return Receipt(index=at.index, stamp=at.stamp, count=self._remove(command))
+        self._subscribe(command, at)
+        return Receipt(index=at.index, stamp=at.stamp)
+
+    def count(self, bucket: str, webhook: str, events: int, content_bytes: int) -> None:
+        """Changes the sums of a queue. `content_bytes` are those of keys and details."""
+        sums = self._sums.setdefault((bucket, webhook), [0, 0])
+        sums[0] += events
+        sums[1] += content_bytes + events * (len(bucket) + len(webhook) + ROW_OVERHEAD_BYTES)
+
+    def flush(self) -> None:
+        """Writes the sums of the batch."""
+        while self._sums:
+            queue, (events, size) = self._sums.popitem()
+            self._tx.run(
+                "INSERT INTO outbox_queues VALUES (?1, ?2, ?3, ?4, ?5)"
+                " ON CONFLICT DO UPDATE SET events = events + ?4, bytes = bytes + ?5",
+                (*queue, cursor_name(queue[1]), events, size),
+            )
+            if events <= 0:
+                self._tx.run("DELETE FROM outbox_queues WHERE bucket = ? AND webhook = ? AND events = 0", queue)
+
+    def _subscribe(self, command: SetSubscription, at: At) -> None:
+        self._tx.run(
+            "INSERT INTO subscriptions VALUES (?1, ?2, ?3, ?4, ?5, ?6)"
+            " ON CONFLICT DO UPDATE SET revision = ?2, owner = ?5, rules = ?6 WHERE revision <= ?2",
+            (command.bucket, command.revision, at.index, at.stamp, command.owner, command.rules),
+        )
+        if self._tx.changed() and self._watched is not None:
+            (self._watched.add if command.rules else self._watched.discard)(command.bucket)
+        self._subscriptions.pop(command.bucket, None)
+
+    def _remove(self, command: RemoveEvents) -> int:
+        if not 0 < command.limit <= PAGE_MAX:
+            raise InvalidArgument("meta.limit", f"a limit of 1 to {PAGE_MAX} events")
+        queue = (command.bucket, command.webhook)
+        statement = f"SELECT position, key, length(key) + length(details) {_HEAD} ORDER BY position, key LIMIT ?"
+        rows = list(self._tx.rows(statement, (*queue, command.position, command.key.encode(), command.limit)))
+        if rows:
+            self._tx.run(f"DELETE {_HEAD}", (*queue, *rows[-1][:2]))
+            self.count(*queue, -len(rows), -sum([row[2] for row in rows]))
+        return len(rows)
+
+    def _load(self, bucket: str) -> _Subscription:
+        owner, kept = self._tx.row("SELECT owner, rules FROM subscriptions WHERE bucket = ?", (bucket,)) or ("", b"")
+        try:
+            rules = decode_rules(kept)
+        except Corrupt:  # the worker logs it; raising it here would stop every replica
+            rules = ()
+        if len(self._subscriptions) >= CACHED_BUCKETS_MAX:
+            self._subscriptions.clear()
+        found = self._subscriptions[bucket] = _Subscription(owner, rules)
+        return found

@@ -1,0 +1,56 @@
+"""An event on its way into the outbox, and as it is stored there."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from dwd.base.notifications import Event, RequestOrigin
+
+ORDINAL_BITS = 16
+"""The low bits of a position number the events of one log entry."""
+ROW_OVERHEAD_BYTES = 32
+
+_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+
+
+class ObjectChange(NamedTuple):
+    """What a command did to one version. Without an `origin`, that of the command counts."""
+
+    event: Event
+    version: int
+    size: int = 0
+    etag: str = ""
+    storage_class: str = ""
+    until_unix_ms: int = 0
+    origin: RequestOrigin | None = None
+
+
+class Details(NamedTuple):
+    """Is stored as a JSON array, so fields are only ever appended. `rule_ids` name the rules that want the event."""
+
+    event: str
+    rule_ids: Sequence[str]
+    owner: str
+    version: int
+    size: int
+    etag: str
+    storage_class: str = ""
+    until_unix_ms: int = 0
+    principal: str = ""
+    address: str = ""
+    request_id: str = ""
+
+
+def encode_details(details: Details) -> str:
+    return _encode(details)
+
+
+def decode_details(text: str) -> Details:
+    return Details(*json.loads(text))
+
+
+def creation(version: int, size: int, etag: str, part_count: int) -> ObjectChange:
+    """Returns the change for a new object. The recorder renames it where the request was a copy or a form."""
+    return ObjectChange(Event.COMPLETED if part_count else Event.PUT, version, size, etag)

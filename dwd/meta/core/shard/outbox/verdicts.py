@@ -1,0 +1,84 @@
+"""Holds back the events of a strong bucket until a decree says whether they happened, and in which order.
+
+A region may never show its own write, because it hears of a later one first. So the event comes from the verdict on
+the draft. A write that replication brings meanwhile waits too, because the draft may have come before it.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+
+from dwd.base.notifications import Event, RequestOrigin
+from dwd.meta.core.shard.outbox import schema
+from dwd.meta.core.shard.outbox.rows import ObjectChange
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.strong.rows import Decree, Fate
+
+_OF_KEY = "FROM outbox_drafts WHERE bucket = ? AND key = ?"
+
+
+def hold_draft(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectChange) -> None:
+    """Keeps the event of a draft of this region."""
+    shard.tx.run("INSERT OR REPLACE INTO outbox_drafts VALUES (?, ?, 0, ?, ?)", (bucket, key, dot, _encode(change)))
+
+
+def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
+    """Holds back the event that replication has just added, if a draft of its key waits for a verdict."""
+    if shard.outbox.changes and bucket in shard.named_by_pacts() and _has_drafts(shard, bucket, key):
+        *_, change = shard.outbox.changes.pop()
+        shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 1", (bucket, key))
+        shard.tx.run("INSERT INTO outbox_drafts VALUES (?, ?, 1, ?, ?)", (bucket, key, dot, _encode(change)))
+
+
+def release(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
+    """Adds the events that a chosen decree confirms. Returns whether that of its own write is among them."""
+    if not shard.outbox.watches(bucket):
+        return False
+    drafts = {
+        dot: _decode(text)
+        for dot, text in shard.tx.rows(f"SELECT dot, change {_OF_KEY} AND replicated = 0", (bucket, key))
+    }
+    done = {one.draft: drafts[one.draft] for one in decree.verdicts if _took_effect(drafts.get(one.draft), one.fate)}
+    last = done.pop(decree.draft, None)
+    changes = list(done.values())
+    if held := shard.tx.row(f"SELECT dot, change {_OF_KEY} AND replicated = 1 AND dot <= ?", (bucket, key, decree.dot)):
+        shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 1", (bucket, key))
+        if held[0] == decree.dot:
+            last = last or _decode(held[1])
+        elif not changes:  # otherwise its place among them is unknown, and a later write has replaced it anyway
+            changes.append(_decode(held[1]))
+    for change in changes if last is None else (*changes, last):
+        shard.outbox.add(bucket, key, change)
+    return last is not None
+
+
+def forget_draft(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
+    """Removes the event of a draft that is given up. With the last draft, a replicated write stops waiting."""
+    if not schema.exists(shard.tx):
+        return
+    shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 0 AND dot = ?", (bucket, key, dot))
+    was_last = shard.tx.changed() and not _has_drafts(shard, bucket, key)
+    if was_last and (held := shard.tx.row(f"SELECT change {_OF_KEY}", (bucket, key))):
+        shard.tx.run(f"DELETE {_OF_KEY}", (bucket, key))
+        shard.outbox.add(bucket, key, _decode(held[0]))
+
+
+def _has_drafts(shard: Shard, bucket: str, key: bytes) -> bool:
+    return shard.tx.row(f"SELECT 1 {_OF_KEY} AND replicated = 0", (bucket, key)) is not None
+
+
+def _took_effect(change: ObjectChange | None, fate: Fate) -> bool:
+    if change is None:
+        return False
+    return fate is Fate.DONE_ON_OBJECT or (fate is Fate.DONE_ON_NOTHING and change.event is not Event.DELETED)
+
+
+def _encode(change: ObjectChange) -> str:
+    origin = asdict(change.origin or RequestOrigin())
+    return json.dumps([change.event, change.version, change.size, change.etag, origin])
+
+
+def _decode(text: str) -> ObjectChange:
+    event, version, size, etag, origin = json.loads(text)
+    return ObjectChange(Event(event), version, size, etag, origin=RequestOrigin(**origin))

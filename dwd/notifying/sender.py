@@ -1,0 +1,123 @@
+"""Sends one webhook its events from the shards led here.
+
+Invariant: a message begins at the head of its queue, and events leave the queue only after the webhook has taken them.
+So the first deliveries of a key's events are in order, whoever leads the shard. A message may come twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from http import HTTPStatus
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import GroupId
+from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
+from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
+from dwd.notifying.core.records import ObjectEvent, message
+from dwd.notifying.feed_sender import FeedSender
+from dwd.notifying.outboxes import CALL_SECONDS, TOLD
+from dwd.notifying.webhook import Poster, Webhook
+
+MESSAGE_EVENTS_MAX = 200
+TURN_SECONDS = 5.0
+"""After so long the other webhooks may go on: a slow one gets the rest of its queues in its next turn."""
+
+Queue = tuple[GroupId, str]
+"""A shard and a bucket."""
+
+_FEED = ""
+"""Stands for the change feed among the buckets of a shard."""
+_log = structlog.get_logger("dwd.notifying")
+
+
+class Sender:
+    """`name` is the one that rules give the webhook."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
+        self._meta, self._clock, self._poster = meta, clock, poster
+        self._region, self._name = region, name
+        self.feed = FeedSender(meta=meta, clock=clock, poster=poster, region=region, name=name)
+        self._message_events = MESSAGE_EVENTS_MAX
+        self._last: Queue = (GroupId(0), _FEED)
+
+    async def send(
+        self, webhook: Webhook, rules: Mapping[str, Sequence[Rule]], led: Collection[GroupId], queues: Collection[Queue]
+    ) -> bool:
+        """Sends a message of each queue, or of fewer where that takes long. Returns whether there may be more."""
+        self.feed.keep(led)
+        more, until = False, self._clock.monotonic() + TURN_SECONDS
+        due = [*((group, _FEED) for group in led), *(queue for queue in queues if queue[0] in led)]
+        for group, bucket in sorted(due, key=lambda one: (one <= self._last, one)):
+            if self._clock.monotonic() >= until:
+                return True
+            self._last = (group, bucket)
+            if self._meta.version(group) < OUTBOX_VERSION:
+                more |= await self.feed.send(group, webhook, rules)
+                continue
+            if group not in self.feed.finished:
+                more |= await self.feed.finish(group, webhook, rules)
+            if bucket != _FEED and group in self.feed.finished:
+                more |= await self._send(group, bucket, webhook)
+        return more
+
+    async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
+        """Empties the queues of a webhook that fails, where their bucket names it no more.
+
+        The events of a deleted bucket stay as long as the remote does.
+        """
+        for group, bucket in queues:
+            if self._is_wanted(bucket, remote_exists=remote_exists):
+                continue
+            end = (self._meta.position(group) + 1) << ORDINAL_BITS
+            await self._meta.refresh_view(deadline=self._soon())  # the shard may have got new rules before this node
+            if not self._is_wanted(bucket, remote_exists=remote_exists):
+                _log.warning("events are discarded: their webhook fails, and no rule names it", bucket=bucket)
+                command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
+                while (await self._meta.shard(group, command, deadline=self._soon())).count == command.limit:
+                    continue
+
+    def _is_wanted(self, bucket: str, *, remote_exists: bool) -> bool:
+        if self._meta.view.bucket(bucket) is None:
+            return remote_exists
+        return any(
+            rule.webhook == self._name for rule in decode_rules(self._meta.view.documents(bucket).get(KIND, b""))
+        )
+
+    async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
+        query = PeekQueue(bucket=bucket, webhook=self._name, limit=self._message_events)
+        head = await self._meta.read_group(group, query, deadline=self._soon())
+        if not head.events:
+            return False
+        events = [
+            ObjectEvent(bucket, one.key, one.position >> ORDINAL_BITS, one.stamp, decode_details(one.details))
+            for one in head.events
+        ]
+        if len(self._of_present_owner(bucket, events)) < len(events):
+            await self._meta.refresh_view(deadline=self._soon())
+            events = self._of_present_owner(bucket, events)
+        try:
+            if events:
+                await self._poster.post(webhook, message(events, self._region))
+        except Unavailable as error:
+            if error.fields.get("status") != HTTPStatus.REQUEST_ENTITY_TOO_LARGE or len(events) == 1:
+                raise
+            self._message_events = len(events) // 2
+            return True
+        TOLD.add(len(events))
+        last = head.events[-1]
+        command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
+        await self._meta.shard(group, command, deadline=self._soon())
+        return head.more
+
+    def _of_present_owner(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
+        """A shard may keep the rules of a former owner for a moment, who must not hear of the new owner's objects."""
+        row = self._meta.view.bucket(bucket)
+        return events if row is None else [one for one in events if one.details.owner == row.owner]
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

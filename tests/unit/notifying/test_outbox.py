@@ -1,0 +1,199 @@
+"""Every event waits in its shard's outbox until its webhook has taken it, within the bound."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.notifications import KIND, OFFERED, encode_rules
+from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.doors.current import WRITING
+from dwd.doors.request import Door, Request
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
+from dwd.meta.core.shard.class_commands import Moved, MoveVersions
+from dwd.meta.core.shard.outbox.commands import ListQueues, SetSubscription
+from dwd.meta.core.shard.queries import HeadObject
+from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX, OutboxWorker
+from dwd.notifying.webhook import Webhook
+from dwd.objects.core.headers import encode_headers
+from dwd.objects.restore import restoring
+from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.runtime.worker import Progress
+from tests.twins.meta_nodes import SHARD, soon
+from tests.twins.object_node import ObjectNode, object_node
+from tests.unit.notifying.test_notify_worker import ADMIN, RULE, Hook, finish, put, set_rules, worker
+
+ALL = replace(RULE, events=tuple(sorted(OFFERED)), prefix="")
+PUT, DELETE = "ObjectCreated:Put", "ObjectRemoved:Delete"
+
+
+@pytest.fixture
+async def node(tmp_path: Path) -> AsyncIterator[ObjectNode]:
+    async with object_node(tmp_path) as found:
+        await found.service.create_bucket(ADMIN, "bkt", deadline=soon())
+        await set_rules(found, ALL)
+        yield found
+
+
+async def delivered(node: ObjectNode) -> Hook:
+    await finish(worker(node, hook := Hook()))
+    return hook
+
+
+async def queued(node: ObjectNode) -> dict[str, int]:
+    return {
+        one.webhook: one.events for one in (await node.meta.read_group(SHARD, ListQueues(), deadline=soon())).queues
+    }
+
+
+async def fail_once(node: ObjectNode) -> None:
+    hook = Hook()
+    hook.away = True
+    with pytest.raises(Unavailable):
+        await finish(worker(node, hook))
+
+
+async def rows(node: ObjectNode, key: str) -> tuple[Any, Any]:
+    answer = await node.meta.read(HeadObject(bucket="bkt", key=key), deadline=soon())
+    return answer.object, node.meta.view.bucket("bkt")
+
+
+async def test_every_change_of_a_key_is_told_in_order_when_the_webhook_returns(node: ObjectNode) -> None:
+    for _ in range(3):
+        await put(node, "k")
+    with pytest.raises(Conflict):
+        await node.service.delete(ADMIN, "bkt", "k", precondition=Precondition(if_match=("other",)), deadline=soon())
+    for _ in range(2):
+        await node.service.delete(ADMIN, "bkt", "k", deadline=soon())
+    await node.service.set_versioning(ADMIN, "bkt", Versioning.ENABLED, deadline=soon())
+    marker = await node.service.delete(ADMIN, "bkt", "k", deadline=soon())
+    await node.service.delete_version(ADMIN, "bkt", "k", marker.version, deadline=soon())
+    await fail_once(node)
+    told = (await delivered(node)).told
+    assert [one["eventName"] for one in told] == [PUT, PUT, PUT, DELETE, "ObjectRemoved:DeleteMarkerCreated", DELETE]
+    assert [one["s3"]["object"].get("versionId") for one in told] == [None] * 4 + [marker.version] * 2
+    sequencers = [one["s3"]["object"]["sequencer"] for one in told]
+    assert sequencers == sorted(set(sequencers))
+    assert await queued(node) == {}
+
+
+async def test_request_is_named_when_its_gateway_has_not_heard_of_the_rules(node: ObjectNode) -> None:
+    await set_rules(node)
+    view, before = node.meta.view, node.meta.view.bucket("bkt")
+    await set_rules(node, ALL)
+    outer = WRITING.set(Request(door=Door.S3, id="R", address="::1", action="PostObject", bucket="bkt", who="user/al"))
+    with patch.object(view, "bucket", return_value=before), patch.object(view, "documents", return_value={}):
+        await put(node, "a b+ü")
+    WRITING.reset(outer)
+    (told,) = (await delivered(node)).told
+    assert (told["eventName"], told["s3"]["object"]["key"]) == ("ObjectCreated:Post", "a+b%2B%C3%BC")
+    assert (told["userIdentity"], told["requestParameters"]) == ({"principalId": "al"}, {"sourceIPAddress": "::1"})
+    assert told["responseElements"]["x-amz-request-id"] == "R"
+
+
+async def test_transition_restore_and_expiry_have_their_names_and_fields(node: ObjectNode) -> None:
+    await put(node, "k")
+    row, bucket = await rows(node, "k")
+    cold = encode_headers(ObjectHeaders(storage_class="GLACIER"))
+    moved = Moved(key="k", version=NULL_VERSION, seen=row.changed, headers=cold)
+    move = MoveVersions(bucket="bkt", bucket_epoch=bucket.epoch, storage_class="GLACIER", versions=(moved,))
+    await node.meta.shard(SHARD, move, deadline=soon())
+    for until_unix_ms in (86_400_000, 0):
+        await node.meta.keyed(restoring(*await rows(node, "k"), until_unix_ms), deadline=soon())
+    await put(node, "kept")
+    for key, versioning in (("k", Versioning.OFF), ("kept", Versioning.ENABLED)):
+        old = Expired(key=key, version=NULL_VERSION, seen=(await rows(node, key))[0].changed, newer=0)
+        expiry = ExpireVersions(bucket="bkt", bucket_epoch=bucket.epoch, versioning=versioning, versions=(old,))
+        await node.meta.shard(SHARD, expiry, deadline=soon())
+    told = [one for one in (await delivered(node)).told if one["eventName"] != PUT]
+    assert [(one["eventName"], one["eventVersion"]) for one in told] == [
+        ("LifecycleTransition", "2.3"),
+        ("ObjectRestore:Post", "2.1"),
+        ("ObjectRestore:Completed", "2.1"),
+        ("ObjectRestore:Delete", "2.3"),
+        ("LifecycleExpiration:Delete", "2.3"),
+        ("LifecycleExpiration:DeleteMarkerCreated", "2.3"),
+    ]
+    assert told[0]["lifecycleEventData"] == {"transitionEventData": {"destinationStorageClass": "GLACIER"}}
+    assert told[2]["glacierEventData"]["restoreEventData"] == {
+        "lifecycleRestorationExpiryTime": "1970-01-02T00:00:00.000Z",
+        "lifecycleRestoreStorageClass": "GLACIER",
+    }
+
+
+async def test_only_the_longest_queue_loses_its_oldest_events_when_the_outbox_is_full(node: ObjectNode) -> None:
+    await set_rules(node, replace(RULE, rule_id="few", webhook="other"), ALL)
+    await node.meta.control(SetSetting(name=OUTBOX_BYTES_MAX.name, value="4KiB"), deadline=soon())
+    upkeep, keys = OutboxWorker(meta=node.meta, clock=node.context.clock), [letter * 900 for letter in "abcde"]
+    for key in ("in/first", *keys[:3]):
+        await put(node, key)
+    assert (await upkeep.work(), upkeep.backlog) == (Progress.IDLE, 5)
+    assert 0.5 < upkeep.fullness < 1
+    for key in keys[3:]:
+        await put(node, key)
+    while await upkeep.work() is Progress.BUSY:
+        pass
+    assert upkeep.fullness <= 1
+    assert await queued(node) == {"hook": 3, "other": 1}
+    assert sorted(key for _, key in (await delivered(node)).names()) == [*keys[2:], "in/first"]
+
+
+async def test_small_receiver_gets_everything_when_another_is_dead(node: ObjectNode) -> None:
+    class Receivers(Hook):
+        async def post(self, webhook: Webhook, body: bytes) -> None:
+            if webhook.name == "dead" or len(json.loads(body)["Records"]) > 2:
+                raise Unavailable("notifying.webhook_failed", "no", status=503 if webhook.name == "dead" else 413)
+            await super().post(webhook, body)
+
+    await set_rules(node, replace(ALL, rule_id="other", webhook="dead"), ALL)
+    for key in "abcde":
+        await put(node, key)
+    sending = worker(node, hook := Receivers())
+    for _ in range(10):
+        with suppress(Unavailable):
+            await finish(sending)
+    assert hook.names() == [(PUT, key) for key in "abcde"]
+    assert await queued(node) == {"dead": 5}
+    await set_rules(node, ALL)
+    await fail_once(node)
+    assert await queued(node) == {}, "no rule names the dead one any more"
+
+
+async def test_events_outlive_their_bucket_and_rules_do_not(node: ObjectNode) -> None:
+    await put(node, "k")
+    await node.service.delete(ADMIN, "bkt", "k", deadline=soon())
+    await node.service.delete_bucket(ADMIN, "bkt", deadline=soon())
+    await fail_once(node)
+    await node.service.create_bucket(ADMIN, "bkt", deadline=soon())
+    await put(node, "new")
+    assert (await delivered(node)).names() == [(PUT, "k"), (DELETE, "k")]
+
+
+async def test_shard_ends_up_with_the_rules_of_control(node: ObjectNode) -> None:
+    await node.meta.shard(SHARD, SetSubscription(bucket="bkt", revision=1, owner="u", rules=b""), deadline=soon())
+    await put(node, "after-a-late-command")
+    halfway = SetBucketDocument(bucket="bkt", kind=KIND, document=encode_rules([RULE]), fenced=False)
+    await node.meta.control(halfway, deadline=soon())
+    await OutboxWorker(meta=node.meta, clock=node.context.clock).work()
+    for key in ("out/k", "in/k"):
+        await put(node, key)
+    assert (await delivered(node)).names() == [(PUT, "after-a-late-command"), (PUT, "in/k")]
+
+
+async def test_nothing_is_told_by_damaged_rules_or_those_of_a_former_owner(node: ObjectNode) -> None:
+    rules = encode_rules([ALL])
+    for owner, kept in (("former", rules), ("u", rules.replace(b'"prefix":""', b'"prefix":1'))):
+        stale = SetSubscription(bucket="bkt", revision=1 << 40, owner=owner, rules=kept)
+        await node.meta.shard(SHARD, stale, deadline=soon())
+        await put(node, "k")
+    assert ((await delivered(node)).told, await queued(node)) == ([], {})
