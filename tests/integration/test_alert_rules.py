@@ -387,6 +387,26 @@ def stall(seconds: float) -> None:
     until("the time has passed", lambda: clock.monotonic() > end)
 
 
+@on(1)
+@proves("NotificationOutboxFilling", "NotificationsDropped")
+def test_outbox_raises_an_alert_before_it_loses_events(alerts: AlertWatch) -> None:
+    """It lowers the bound of the outbox."""
+    cluster: Any = alerts.cluster
+    configure = partial(cluster.client("n1").put_bucket_notification_configuration, Bucket="told")
+    alerts.do("bucket", "create", "told")
+    alerts.do("settings", "set", "notifications.outbox_bytes_max", "4KiB", "--yes")
+    alerts.do("remote", "add", "hook", "--endpoint", nowhere(), "--node-environment")
+    topic = {"TopicArn": "arn:dwd:webhook:::hook", "Events": ["s3:ObjectCreated:*"]}
+    configure(NotificationConfiguration={"TopicConfigurations": [topic]})
+    cluster.put("told", body=b"x", times=18)
+    alerts.fires("NotificationOutboxFilling")
+    assert "has lost events" not in cluster.log("n1")
+    alerts.fires("NotificationsDropped", partial(cluster.put, "told", body=b"x", times=10))
+    configure(NotificationConfiguration={})
+    alerts.do("remote", "remove", "hook", "--yes")
+    alerts.resolve("NotificationOutboxFilling", "NotificationsDropped")
+
+
 @on(1, DWD_GATEWAY_WORKERS="1")
 @proves("GatewayWorkersDying", "WebhooksFailing", "AlertDeliveryFailed")
 def test_killed_workers_and_receivers_that_are_gone_raise_alerts(alerts: AlertWatch, tmp_path: Path) -> None:

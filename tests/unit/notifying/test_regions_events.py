@@ -62,8 +62,8 @@ def own(shard: Group, etag: str | None, *, if_match: tuple[str, ...] = ()) -> Mo
     return Motion(draft=draft_dot(receipt.count), etag=etag, condition=Precondition(if_match=if_match))
 
 
-def remote(shard: Group, etag: str | None) -> Motion:
-    return Motion(draft=next_dot(NO_DOT, shard.send(HoldFence()).stamp, THERE), etag=etag)
+def remote(shard: Group, etag: str | None, after: Stamp = NO_DOT) -> Motion:
+    return Motion(draft=next_dot(after, shard.send(HoldFence()).stamp, THERE), etag=etag)
 
 
 def replicate(shard: Group, decree: Decree) -> None:
@@ -91,7 +91,7 @@ def enact(shard: Group, decree: Decree) -> None:
 def test_replicated_change_is_one_event_when_it_arrives_twice(shard: Group) -> None:
     decree = Decree()
     for etag in ("a", "b", None):
-        decree = amended(decree, remote(shard, etag))
+        decree = amended(decree, remote(shard, etag, decree.dot))
         replicate(shard, decree)
         replicate(shard, decree)
     assert told(shard) == ["a", "b", ""]
