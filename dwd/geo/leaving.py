@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
@@ -30,6 +31,7 @@ from dwd.meta.core.shard.shared.commands import Copy, DropCopies
 from dwd.meta.core.shard.shared.rows import Slot
 from dwd.meta.core.shard.shared.survey_queries import Delivery, Sighting
 from dwd.meta.core.since import require_version
+from dwd.meta.records import Records
 from dwd.meta.usage import usage
 from dwd.runtime.worker import Progress
 
@@ -40,6 +42,14 @@ AGAIN_SECONDS = 3_600.0
 """After a job that has left copies, because it failed or was cancelled."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnknownCopies:
+    """Marks a bucket with a copy of which no holder knew, until its copies are dropped.
+
+    Once the holders collect younger tombstones, that copy looks deleted. A later job must not conclude that it is.
+    """
+
+
 class DropCopiesKind:
     """Implements `JobKind`."""
 
@@ -48,6 +58,7 @@ class DropCopiesKind:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
         self._trees = Trees(meta, clock)
+        self._unknown = Records("unknown-copies", UnknownCopies, meta=meta, clock=clock)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Raises Unavailable until the holders have everything."""
@@ -90,6 +101,7 @@ class DropCopiesKind:
         bucket = job.arguments["bucket"]
         if left := await self.copies(bucket):
             raise Conflict("geo.copies_left", f"{left} copies of bucket {bucket} came while the others were dropped")
+        await self._unknown.remove(bucket)
         job.conclude(f"this region has no copies of bucket {bucket}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -124,10 +136,13 @@ class DropCopiesKind:
                 raise _waiting(f"{one.slot.key!r} has not reached region {first.name}")
         versions = [one for one in page if not one.deleted]
         answers = [await self._ask(holder, bucket, versions) for holder in holders]
+        trusts_horizon = await self._unknown.find(bucket) is None
         losers = []
         for one, *helds in zip(versions, *answers, strict=True):
             is_gone = not any(held.lives for held in helds)
-            if is_gone and not (forced or any(held.dot or held.may_have_deleted(one) for held in helds)):
+            is_known = any(held.dot or (trusts_horizon and held.may_have_deleted(one)) for held in helds)
+            if is_gone and not (forced or is_known):
+                await self._unknown.put(bucket, UnknownCopies())
                 raise Conflict(
                     "geo.copy_unknown",
                     f"no holder of bucket {bucket} has {one.slot.key!r}, or remembers deleting it",

@@ -139,7 +139,9 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("class.inventory", "class.blocks", "compliance.session", "security.lockout"), _PASSING),
     **dict.fromkeys(("upgrade.run", "upgrade.node", "upgrade.itinerary", "upgrade.consent"), _PASSING),
     **dict.fromkeys(("shard.decision", "shard.ledger", "shard.seasons"), _SHARDS),
-    **dict.fromkeys(("watermark-told", "watermark-heard", "region-behind", "strong-unused-votes"), _REGIONS),
+    **dict.fromkeys(
+        ("watermark-told", "watermark-heard", "region-behind", "strong-unused-votes", "unknown-copies"), _REGIONS
+    ),
 }
 SAVED_RECORDS = {kind: fate for kind, fate in RECORDS.items() if isinstance(fate, Saved)}
 

@@ -170,6 +170,11 @@ async def test_a_copy_of_which_no_holder_knows_goes_only_by_force(world: World) 
     await world.eventually(lambda: is_whole(us))
     with pytest.raises(Conflict, match="remembers deleting it"):
         await drop(ap)
+    await us.put("later", b"1")
+    await us.delete("later")
+    await world.eventually(us.collect_tombstones)  # from now on, us might have collected a tombstone of k too
+    with pytest.raises(Conflict, match="remembers deleting it"):
+        await drop(ap)
     await drop(ap, force=True)
     assert not ap.rows(ROWS)
 
