@@ -150,7 +150,7 @@ $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $
 
 CLIENT ?=
 s3: $(S3_READY) ## real S3 clients with their defaults against a cluster (or CLIENT="restic rclone"), after our own S3 tests
-	$(if $(CLIENT),,$(IN_PARALLEL) tests/s3 tests/integration/test_import_from_others.py)
+	$(if $(CLIENT),,$(IN_PARALLEL) tests/s3 tests/integration/test_other_servers.py::test_import_brings_every_object)
 	$(PY) -m tests.clients.run --python $(S3_VENV)/bin/python $(CLIENT)
 
 S3_TESTS ?=

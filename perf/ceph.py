@@ -50,14 +50,17 @@ rgw_data = {folder}/rgw
 rgw_frontends = beast endpoint=127.0.0.1:{port} tcp_nodelay=1
 debug_rgw = 0
 """
+ONE_COPY = "osd_pool_default_size = 1\n"
 
 
 class Ceph(Peer):
     name = "Ceph"
     note = "Ceph: erasure code 4+2 on six OSDs, synced, no TLS or authentication between daemons, one S3 gateway"
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, coded: bool = True) -> None:
+        """Without `coded`, one OSD holds one copy, which is enough for tests of the gateway."""
         super().__init__(folder)
+        self._coded = coded
         self._configuration = folder / "ceph.conf"
 
     @staticmethod
@@ -68,16 +71,18 @@ class Ceph(Peer):
         self.folder.mkdir(parents=True)
         monitor_port, port = free_ports(2)
         fsid, monitor, monitors = str(uuid.uuid4()), f"[v2:127.0.0.1:{monitor_port}]", str(self.folder / "monmap")
-        self._configuration.write_text(CONFIGURATION.format(fsid=fsid, monitor=monitor, folder=self.folder, port=port))
+        settings = CONFIGURATION.format(fsid=fsid, monitor=monitor, folder=self.folder, port=port)
+        self._configuration.write_text(settings if self._coded else settings + ONE_COPY)
         self._run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", monitor, monitors)
         self._run("ceph-mon", "--id", "a", "--mkfs", "--monmap", monitors)
         self._daemon("ceph-mon", "a")
         with ThreadPoolExecutor(DATA + PARITY) as pool:
-            for number in pool.map(self._make_osd, range(DATA + PARITY)):
+            for number in pool.map(self._make_osd, range(DATA + PARITY if self._coded else 1)):
                 self._daemon("ceph-osd", number)
-        code = (f"k={DATA}", f"m={PARITY}", "crush-failure-domain=osd")
-        self._run("ceph", "osd", "erasure-code-profile", "set", "coded", *code)
-        self._run("ceph", "osd", "pool", "create", DATA_POOL, DATA_GROUPS, DATA_GROUPS, "erasure", "coded")
+        if self._coded:
+            code = (f"k={DATA}", f"m={PARITY}", "crush-failure-domain=osd")
+            self._run("ceph", "osd", "erasure-code-profile", "set", "coded", *code)
+            self._run("ceph", "osd", "pool", "create", DATA_POOL, DATA_GROUPS, DATA_GROUPS, "erasure", "coded")
         keys = (f"--access-key={ACCESS_KEY}", f"--secret-key={SECRET_KEY}")
         self._run("radosgw-admin", "user", "create", "--uid=yardstick", "--display-name=yardstick", *keys)
         self._daemon("radosgw", "gateway")

@@ -63,7 +63,8 @@ class SeaweedFS(Peer):
         }
         config = self.folder / "s3.json"
         config.write_text(json.dumps({"identities": [identity]}))
-        self._start("master", 0, f"-mdir={self._place('master')}", "-volumeSizeLimitMB=1024", "-defaultReplication=002")
+        options = ("-volumeSizeLimitMB=1024", "-defaultReplication=002", "-telemetry=false")
+        self._start("master", 0, f"-mdir={self._place('master')}", *options)
         self._answering(f"http://127.0.0.1:{master}/cluster/status")
         for number in range(VOLUME_SERVERS):
             folder = self._place(f"volume-{number}")

@@ -87,8 +87,19 @@ def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     """List the other S3 servers that are known, without their keys."""
     with admin(context) as client:
         found = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
-    columns = ("name", "endpoint", "region", "keys", Column(name="changed", rank=1), Column(name="by", rank=2))
-    rows = ((r.name, r.endpoint or "AWS", r.region, keys_of(r), when(r.changed_unix_ms), r.changed_by) for r in found)
+    columns = (
+        "name",
+        "endpoint",
+        "region",
+        "keys",
+        "supports",
+        Column(name="changed", rank=1),
+        Column(name="by", rank=2),
+    )
+    rows = (
+        (r.name, r.endpoint or "AWS", r.region, keys_of(r), supports_of(r), when(r.changed_unix_ms), r.changed_by)
+        for r in found
+    )
     output(as_json).table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in found]})
 
 
@@ -107,6 +118,11 @@ def read_authority(path: Path | None) -> bytes:
         return b"" if path is None else path.read_bytes()
     except OSError as error:
         raise NotFound("remote.authority_file", f"cannot read {path}: {error}") from error
+
+
+def supports_of(remote: remotes_pb2.RemoteInfo) -> str:
+    """Returns what the remote's probe found, in words."""
+    return (", ".join(remote.supports) or "basic S3 only") if remote.probed else "not probed yet"
 
 
 def keys_of(remote: remotes_pb2.RemoteInfo) -> str:

@@ -14,11 +14,13 @@ from dwd.admin.versioned import propose
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.connections.tls import client_context
 from dwd.dr.upkeep.registry import check_remote_unused
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
 from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
 from dwd.s3client.core.places import AWS_REGION, check_endpoint
 from dwd.security.remote_keys import seal_remote_keys
+from dwd.transfer.remote_features import settings_of
 
 _REGION = re.compile(r"[a-z0-9-]{1,32}")
 _KEY = re.compile(r"[!-~]{1,128}")
@@ -107,6 +109,8 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     depots = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_depots(context, depots)
+    for setting in settings_of(context.meta.view.topology(), name):
+        _ = await context.meta.control(SetSetting(name=setting, value=""), deadline=context.deadline())
     _log.info("remote removed", remote=name, by=by)
 
 

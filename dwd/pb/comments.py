@@ -1178,6 +1178,8 @@ COMMENTS = {
     'dwd.admin.v1.Regions.SetRegion': 'Errors: InvalidArgument, NotFound, Conflict (only an active region can be paused).',
     'dwd.admin.v1.Regions.ShowAccounts': 'Compares users, keys and buckets with each other region. Errors: NotFound (no federation).',
     'dwd.admin.v1.RemoteInfo.endpoint': 'empty: AWS',
+    'dwd.admin.v1.RemoteInfo.probed': 'a remote is probed when a mirror, a storage class or a backup first writes to it',
+    'dwd.admin.v1.RemoteInfo.supports': '"if-match", "if-match-unquoted", "if-none-match", "object-lock", "tags"',
     'dwd.admin.v1.Remotes': 'Any node answers.',
     'dwd.admin.v1.Remotes.RemoveRemote': 'Errors: NotFound, Conflict (a job uses it).',
     'dwd.admin.v1.Remotes.SetRemote': 'Without an endpoint a known remote stays where it is, and gets new keys. Errors: InvalidArgument, Busy (too many), Conflict (control is not of the version yet; another endpoint while blocks of a storage class are kept at the known one).',

@@ -29,8 +29,12 @@ from dwd.s3client.server import Server, lower, translated
 
 ANSWER_BYTES_MAX = 16 * MIB
 """A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
+SLOW_PHASES = 30
+"""A slow request has this many times the usual time for its document."""
 DETOURS_MAX = 2
 """How often one request may learn of another region, or of newer keys."""
+
+_SUCCESS = frozenset({200, 201, 204, 206})
 
 A = TypeVar("A")
 _REQUESTS = metrics.counter(
@@ -63,17 +67,21 @@ class Dialogue:
         """The answer; raises the error that stands in it."""
 
         async def once() -> Answer:
-            return await self._read(await self._asked(request))
+            return await self._read(await self._asked(request), SLOW_PHASES if request.slow else 1)
 
         return await self.insist(once)
+
+    async def command(self, request: Request) -> Answer:
+        """Makes a request whose success has no document. Raises Corrupt if one comes, such as a login page."""
+        return _without_document(await self.ask(request))
 
     async def open(self, request: Request) -> aiohttp.ClientResponse:
         """An answer whose body is still to be read; to be closed."""
         return await self.insist(lambda: self._asked(request))
 
     async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
-        """As `ask`, for a body that streams: sent once."""
-        return await self._read(await self._asked(request, body))
+        """As `command`, for a body that streams: sent once."""
+        return _without_document(await self._read(await self._asked(request, body)))
 
     async def pause(self, failures: int) -> None:
         """Before the next try after so many failures."""
@@ -92,7 +100,7 @@ class Dialogue:
             await self.pause(failures)
 
     async def _asked(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
-        """An answer below 300. Raises what any other one says."""
+        """Returns an answer of success. Raises what any other one says."""
         detours = 0
         while True:
             await self._server.breathe()
@@ -101,7 +109,7 @@ class Dialogue:
             signed = self._signer.sign(request, self._place, keys, unix_seconds=now)
             response = await self._server.exchange(signed, body)
             _REQUESTS.add(method=request.method, status=response.status // 100 * 100)
-            if response.status < 300:
+            if response.status in _SUCCESS:
                 self._server.breather.answered()
                 return response
             refused = await self._refusal(response)
@@ -121,30 +129,43 @@ class Dialogue:
     async def _refusal(self, response: aiohttp.ClientResponse) -> Refusal:
         headers = lower(response.headers)
         try:
-            async with response:
-                body = await response.content.read(DOCUMENT_BYTES_MAX)
-        except (aiohttp.ClientError, TimeoutError, OSError):
-            body = b""  # the status says enough
+            body = await _body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)
+        except DwError:
+            if response.status < 500:  # only the document tells what such a status means
+                raise
+            body = b""
         refused = refusal(response.status, headers, body)
         wanted = parse_number(headers.get("retry-after", "")) or 0
         self._server.breather.failed(refused.error, self._server.clock.monotonic(), wanted_seconds=wanted)
         return refused
 
-    async def _read(self, response: aiohttp.ClientResponse) -> Answer:
+    async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
         """Raises the error that stands in an answer of 200."""
-        pieces, size = [], 0
-        try:
-            async with response:
-                async for piece in response.content.iter_any():
-                    size += len(piece)
-                    if size > ANSWER_BYTES_MAX:
-                        raise malformed(f"over {ANSWER_BYTES_MAX} bytes long")
-                    pieces.append(piece)
-        except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise translated(error) from error
-        document = b"".join(pieces)
+        document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
+        if len(document) > ANSWER_BYTES_MAX:
+            raise malformed(f"over {ANSWER_BYTES_MAX} bytes long")
         within = refusal_within(document)
         if within is not None:
             self._server.breather.failed(within, self._server.clock.monotonic())
             raise within
         return Answer(headers=lower(response.headers), document=document)
+
+
+async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
+    """Reads a body to its end, or until it is longer than `bytes_max`."""
+    body = bytearray()
+    try:
+        async with asyncio.timeout(seconds):
+            while len(body) <= bytes_max and (piece := await response.content.readany()):
+                body += piece
+    except (aiohttp.ClientError, TimeoutError, OSError) as error:
+        raise translated(error) from error
+    finally:
+        response.close()  # a connection whose answer was complete is back in the pool already
+    return bytes(body)
+
+
+def _without_document(answer: Answer) -> Answer:
+    if answer.document.strip():
+        raise malformed("a page in place of a confirmation")
+    return answer

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.upload_port import Body
@@ -38,6 +38,13 @@ class Undeleted:
 
     key: str
     why: str
+
+
+@runtime_checkable
+class KnowsMd5(Protocol):
+    """A body that can tell its MD5 before it is read. Any other body is held in memory while it is sent over HTTP."""
+
+    async def md5(self) -> bytes: ...
 
 
 class RemoteReader(Body, Protocol):

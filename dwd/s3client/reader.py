@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable
 
@@ -13,7 +14,7 @@ from dwd.objects.values import Checksum
 from dwd.runtime.files import Buffer
 from dwd.s3client.core.patience import TRIES_MAX, is_worth_another_try
 from dwd.s3client.ports import RemoteObject
-from dwd.s3client.server import translated
+from dwd.s3client.server import PROGRESS_BYTES, translated
 from dwd.s3protocol.checksums import Hasher, encode_digest, new_hasher
 
 Reopen = Callable[[ByteRange], Awaitable[aiohttp.ClientResponse]]
@@ -31,7 +32,9 @@ class HttpReader:
         *,
         reopen: Reopen,
         pause: Callable[[int], Awaitable[None]],
+        phase_seconds: float,
     ) -> None:
+        self._phase_seconds = self._seconds_left = phase_seconds
         self.info = info
         self._wanted = wanted
         self._response = response
@@ -55,15 +58,17 @@ class HttpReader:
         self._response.close()
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        at, failures = self._wanted.start, 0
+        at = progressed = self._wanted.start
+        failures = 0
         try:
             while at < self._wanted.end:
                 try:
-                    async for piece in self._response.content.iter_any():
+                    while piece := await self._piece():
                         at += len(piece)
                         if at > self._wanted.end:
                             raise Corrupt("remote.too_long", f"more bytes of {self.info.key!r} came than it has")
-                        failures = 0
+                        if at - progressed >= PROGRESS_BYTES:
+                            progressed, failures, self._seconds_left = at, 0, self._phase_seconds
                         if self._hasher is not None:
                             self._hasher.update(piece)
                         yield piece
@@ -76,6 +81,15 @@ class HttpReader:
         finally:
             self._response.close()
 
+    async def _piece(self) -> bytes:
+        """Returns the next bytes, or none at the end. Only the wait for the server uses up the time."""
+        now = asyncio.get_running_loop().time
+        deadline = now() + self._seconds_left
+        async with asyncio.timeout_at(deadline):
+            piece = await self._response.content.readany()
+        self._seconds_left = deadline - now()
+        return piece
+
     async def _go_on(self, at: int, failures: int, broken: DwError) -> int:
         """Ask for the rest; how often that has failed in a row. Raises what broke it where there is no hope left."""
         failures += 1
@@ -84,6 +98,7 @@ class HttpReader:
         self._response.close()
         await self._pause(failures)
         self._response = await self._reopen(ByteRange(start=at, end=self._wanted.end))
+        self._seconds_left = self._phase_seconds
         return failures
 
     def _verify(self) -> None:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.objects.core.etags import is_digest
 from dwd.objects.upload_port import Body
 from dwd.runtime.files import Buffer
+from dwd.s3client.core.answers import malformed
+from dwd.s3client.ports import KnowsMd5
 
 
 class SentBody:
@@ -23,7 +26,21 @@ class SentBody:
         """What the body raised: the connection only says that sending failed."""
         self._body = body
         self._sent = 0
-        self._md5 = hashlib.md5(usedforsecurity=False)
+        self._md5 = b""
+        self._pieces: list[Buffer] | None = None
+
+    async def digest(self) -> bytes:
+        """Returns the MD5, which must be called for before `chunks`. Raises as `chunks` does."""
+        if isinstance(self._body, KnowsMd5):
+            self._md5 = await self._body.md5()
+            return self._md5
+        md5, pieces = hashlib.md5(usedforsecurity=False), []
+        async for piece in self.chunks():
+            md5.update(piece)
+            pieces.append(piece)
+            await asyncio.sleep(0)
+        self._md5, self._pieces, self._sent = md5.digest(), pieces, 0
+        return self._md5
 
     async def chunks(self) -> AsyncIterator[Buffer]:
         """The body as it comes, the last piece once it proved right: a server stores an object when its last byte is
@@ -31,10 +48,11 @@ class SentBody:
         """
         held: Buffer = b""
         try:
-            async with aclosing(self._body.chunks()) as chunks:
+            async with aclosing(self._body.chunks() if self._pieces is None else _replay(self._pieces)) as chunks:
                 async for chunk in chunks:
                     self._sent += len(chunk)
-                    self._md5.update(chunk)
+                    if self._sent > self.length:
+                        break
                     if held:
                         yield held
                     held = chunk
@@ -49,6 +67,14 @@ class SentBody:
             raise Corrupt("remote.body_length", f"a body of {self.length} bytes had {self._sent}")
 
     def check(self, etag: str, *, is_md5: bool) -> None:
-        """Raises Corrupt when the server says that other bytes arrived."""
-        if is_md5 and is_digest(etag) and etag != self._md5.hexdigest():
+        """Raises Corrupt unless the server confirms these bytes."""
+        if not etag or self._sent != self.length:
+            raise malformed("an upload that is confirmed without an ETag, or before it was sent")
+        if is_md5 and is_digest(etag) and etag != self._md5.hex():
             raise Corrupt("remote.bad_digest", "the server stored other bytes than were sent", hint="try again")
+
+
+async def _replay(pieces: list[Buffer]) -> AsyncGenerator[Buffer, None]:
+    for piece in pieces:
+        yield piece
+        await asyncio.sleep(0)

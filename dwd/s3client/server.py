@@ -7,8 +7,9 @@ are turned off.
 from __future__ import annotations
 
 import asyncio
+import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from types import TracebackType
 from typing import Self
 
@@ -28,7 +29,8 @@ from dwd.s3client.core.requests import SignedRequest
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
-"""How long a server may neither take nor send anything."""
+"""The time for each phase of a call: the head of the answer, a document, or PROGRESS_BYTES of an object."""
+PROGRESS_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
 REACH = Reach(networks=PRIVATE)
@@ -42,10 +44,11 @@ class Server:
         """`authority`: whose certificates are believed, where those of the system are not enough."""
         self.clock = clock
         self.rng = rng
+        self.phase_seconds = SILENCE_SECONDS_MAX
         self.breather = Breather(rng)
         self._session = aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(
-                limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=REACH.open_socket
+                limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=_open_socket
             ),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(
@@ -80,16 +83,46 @@ class Server:
         self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
     ) -> aiohttp.ClientResponse:
         """The head of the answer, whatever its status; to be closed, or read to its end. Raises as `translated`."""
+        timeout, waiting = asyncio.timeout(self.phase_seconds), True
+
+        def restart(running: bool) -> None:
+            if waiting and not timeout.expired():  # the body may still be sent after an early answer
+                timeout.reschedule(asyncio.get_running_loop().time() + self.phase_seconds if running else None)
+
         try:
-            return await self._session.request(
-                request.method,
-                URL(request.url, encoded=True),
-                headers=request.headers,
-                data=body if body is not None else request.document or None,
-                allow_redirects=False,
-            )
+            async with timeout:
+                return await self._session.request(
+                    request.method,
+                    URL(request.url, encoded=True),
+                    headers=request.headers,
+                    data=_timed(body, restart) if body is not None else request.document or None,
+                    allow_redirects=False,
+                )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise translated(error) from error
+        finally:
+            waiting = False
+
+
+async def _timed(body: AsyncIterator[Buffer], restart: Callable[[bool], None]) -> AsyncIterator[Buffer]:
+    """Gives the server a new deadline for each piece. The time in which the body makes its bytes does not count."""
+    try:
+        restart(False)
+        async for chunk in body:
+            for at in range(0, len(chunk), PROGRESS_BYTES):
+                restart(True)
+                yield memoryview(chunk)[at : at + PROGRESS_BYTES]
+            restart(False)
+    finally:
+        restart(True)
+
+
+def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    """A closed transport keeps its socket until all bytes are sent, so the kernel must end one that nobody reads."""
+    opened = REACH.open_socket(address)
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2_000 * SILENCE_SECONDS_MAX))
+    return opened
 
 
 def translated(error: Exception) -> DwError:
@@ -109,7 +142,7 @@ def translated(error: Exception) -> DwError:
     if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
         return Unavailable("remote.unreachable", f"the server cannot be reached: {error}")
     if isinstance(error, TimeoutError):
-        return Unavailable("remote.timeout", f"the server was silent for {SILENCE_SECONDS_MAX:.0f} s")
+        return Unavailable("remote.timeout", f"the server was silent or too slow for {SILENCE_SECONDS_MAX:.0f} s")
     return Unavailable("remote.cut_off", f"the connection broke: {str(error) or type(error).__name__}")
 
 

@@ -11,10 +11,10 @@ nothing. Uploads under way stand in `uploads`, so that another runner goes on wi
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import aclosing, asynccontextmanager
 
-from dwd.base.errors import Corrupt, NotFound
+from dwd.base.errors import Conflict, Corrupt, NotFound
 from dwd.base.units import GIB
 from dwd.objects.core.etags import composite_etag, is_digest
 from dwd.objects.core.ranges import ByteRange
@@ -31,12 +31,21 @@ PARTS_AT_ONCE = 3
 
 
 class Passing:
-    """A body whose bytes are told as they pass."""
+    """A body whose bytes are told as they pass. Implements `KnowsMd5`; `reread` reads the bytes for their MD5."""
 
-    def __init__(self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]]) -> None:
+    def __init__(
+        self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]], reread: Callable[[], Awaitable[bytes]]
+    ) -> None:
+        self._reread = reread
         self.length = reader.length
         self._reader = reader
         self._passing = passing
+
+    async def md5(self) -> bytes:
+        info = self._reader.info
+        if self.length == info.size and info.etag_is_digest and is_digest(info.etag):
+            return bytes.fromhex(info.etag)
+        return await self._reread()
 
     def checksum(self) -> Checksum | None:
         return self._reader.checksum()
@@ -89,15 +98,33 @@ class Copier:
 
     async def _at_once(self, wanted: RemoteObject, precondition: Precondition) -> bool:
         """False: the server gives nothing to hold the bytes to."""
-        reader = await self._source.open(wanted.key, etag=wanted.etag)
-        if wanted.size and not reader.verifies:
-            await reader.close()
-            return False
-        headers = copied_headers(reader.info, modified_unix_ms=wanted.modified_unix_ms)
-        _ = await self._target.put(
-            wanted.key, Passing(reader, self._passing), headers=headers, precondition=precondition
-        )
+        async with self._opened(wanted, None) as reader:
+            if wanted.size and not reader.verifies:
+                return False
+            headers = copied_headers(reader.info, modified_unix_ms=wanted.modified_unix_ms)
+            body = Passing(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
+            _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         return True
+
+    @asynccontextmanager
+    async def _opened(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
+        """Opens the listed state of an object, and frees its connection also when the target never reads it."""
+        reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
+        try:
+            if reader.info.size != wanted.size:
+                raise Conflict("remote.changed", f"it is listed with {wanted.size} bytes, but has {reader.info.size}")
+            yield reader
+        finally:
+            await reader.close()
+
+    async def _md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
+        """Reads bytes of the source for their digest. `counted` says whether they count against the rate."""
+        digest = hashlib.md5(usedforsecurity=False)
+        async with self._opened(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
+            async for chunk in chunks:
+                digest.update(chunk)
+                await self._passing(len(chunk) if counted else 0)
+        return digest.digest()
 
     async def _in_parts(
         self, wanted: RemoteObject, part_bytes: int, precondition: Precondition, *, keeps_etag: bool
@@ -108,8 +135,9 @@ class Copier:
 
         async def one(number: int) -> None:
             span = spans[number - 1]
-            reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
-            parts[number] = await self._target.put_part(wanted.key, upload, number, Passing(reader, self._passing))
+            async with self._opened(wanted, span) as reader:
+                body = Passing(reader, self._passing, lambda: self._md5(wanted, span, counted=False))
+                parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)
         await abreast((number for number in numbers if number not in parts), one, at_once=PARTS_AT_ONCE)
@@ -154,13 +182,7 @@ class Copier:
             span, part = pair
             if not is_digest(part.etag):
                 return  # nothing to compare with: the target encrypts with a key of its own
-            reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
-            digest = hashlib.md5(usedforsecurity=False)
-            async with aclosing(reader.chunks()) as chunks:
-                async for chunk in chunks:
-                    digest.update(chunk)
-                    await self._passing(len(chunk))
-            if digest.hexdigest() != part.etag:
+            if (await self._md5(wanted, span, counted=True)).hex() != part.etag:
                 raise Corrupt("transfer.read_twice", f"{wanted.key!r} was read twice, and was not the same")
 
         try:

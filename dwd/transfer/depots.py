@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from itertools import chain
 
 import structlog
@@ -32,6 +32,7 @@ from dwd.objects.deleted_keys import DeletedKeys
 from dwd.placement.core.depots import Depot, parse_depot
 from dwd.runtime.files import Buffer
 from dwd.s3client.ports import RemoteBucket, RemoteObject
+from dwd.transfer.finding import first_page
 from dwd.transfer.remotes import Remotes
 
 CALL_SECONDS_MAX = 20.0
@@ -129,11 +130,8 @@ class RemoteDepots:
         depot = self.find(scheme)
         prefix = self.key(depot, "")
         async with self._asking(depot, self._clock.monotonic() + LIST_SECONDS_MAX):
-            pages = (await self._bucket(depot)).pages(prefix=prefix, after=prefix + after if after else "")
-            async with aclosing(pages):
-                async for page in pages:
-                    return tuple(one.key.removeprefix(prefix) for one in page)
-        return ()
+            page = await first_page(await self._bucket(depot), prefix=prefix, after=prefix + after if after else "")
+        return tuple(one.key.removeprefix(prefix) for one in page)
 
     async def check(self, depot: Depot, *, deadline: float) -> None:
         """Whether blocks can be stored, read and deleted there. Raises what stands in the way."""
@@ -143,6 +141,7 @@ class RemoteDepots:
                 await self._put(bucket, key, self._cluster.encode())
                 _ = await _content(bucket, key, ByteRange(start=0, end=1))
                 left = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
+                await self._remotes.probe(depot.remote, depot.bucket, self.key(depot, ""))
         except TimeoutError:
             raise Unavailable(AWAY, f"remote {depot.remote} does not answer in time") from None
         if left:

@@ -39,15 +39,15 @@ async def matches(
         if one is not None:
             found[key] = one
 
-    unsure = [one.key for one in wanted if one.key not in found and one.key.encode() > covered]
+    unsure = [one.key for one in wanted if one.key not in found and not _is_between(after, one.key, covered)]
     await abreast(unsure, ask, at_once=ASKED_AT_ONCE)
     return found
 
 
 async def _read_along(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], found: dict[str, RemoteObject], *, prefix: str, after: str
-) -> bytes:
-    """Put into `found` what a listing shows; up to which key it shows all there is."""
+) -> bytes | None:
+    """Put into `found` what a listing shows; up to which key it shows all there is, or None if it ended."""
     last, names = wanted[-1].key.encode(), {one.key for one in wanted}
     if not _is_ordered(wanted, after.encode()):
         return b""
@@ -61,7 +61,18 @@ async def _read_along(
             pages_read += 1
             if covered >= last or pages_read == PAGES_MAX:
                 return covered
-    return last
+    return None
+
+
+def _is_between(after: str, key: str, covered: bytes | None) -> bool:
+    """Returns whether a listing must have shown a key, in the order of bytes and in that of directories alike.
+
+    SeaweedFS lists `a/1` before `a-b`, and a single page need not reveal that.
+    """
+    name = key.encode()
+    if name.split(b"/") <= after.encode().split(b"/"):
+        return False
+    return covered is None or (name <= covered and name.split(b"/") <= covered.split(b"/"))
 
 
 def _is_ordered(objects: Sequence[RemoteObject], after: bytes) -> bool:

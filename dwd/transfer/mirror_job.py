@@ -168,8 +168,7 @@ class MirrorKind:
         )
         tally = await sweep.run()
         if wish.deletes:
-            deleted = await prune(source, target, prefix=prefix, alive=job.report)
-            tally = replace(tally, deleted=tally.deleted + deleted)
+            tally = await prune(source, target, tally, prefix=prefix, alive=job.report)
         return Following(
             tally=tally,
             began_ms=following.began_ms,

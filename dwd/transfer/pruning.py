@@ -7,19 +7,26 @@ listed; and nothing at all while the source is empty, which is more often a mist
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from dwd.base.errors import SafetyRefused
 from dwd.runtime.abreast import abreast
+from dwd.s3client.core.paging import LoopGuard
 from dwd.s3client.ports import RemoteBucket, RemoteObject
+from dwd.transfer.core.tally import Tally, Trouble
 from dwd.transfer.finding import ASKED_AT_ONCE, first_page, matches
 
 
 async def prune(
-    source: RemoteBucket, target: RemoteBucket, *, prefix: str, alive: Callable[[], Awaitable[None]]
-) -> int:
-    """How many were deleted. `alive` is awaited after each page. Raises SafetyRefused transfer.empty_source."""
-    deleted, after = 0, ""
+    source: RemoteBucket, target: RemoteBucket, tally: Tally, *, prefix: str, alive: Callable[[], Awaitable[None]]
+) -> Tally:
+    """Returns the tally with what was deleted, and what could not be. `alive` is awaited after each page.
+
+    Raises SafetyRefused transfer.empty_source.
+    """
+    after, guard = "", LoopGuard()
     while page := await first_page(target, prefix=prefix, after=after):
+        guard.advance(page[-1].key)
         known = await matches(source, page, prefix=prefix, after=after)
         gone: list[RemoteObject] = []
 
@@ -35,7 +42,9 @@ async def prune(
                     "the source is empty, so nothing is deleted from its mirror",
                     hint="if that is right, stop the mirror and empty the bucket yourself",
                 )
-            deleted += len(gone) - len(await target.delete(gone))
+            left = await target.delete(gone)
+            tally = tally.with_troubles(Trouble(key=one.key, why=f"it cannot be deleted: {one.why}") for one in left)
+            tally = replace(tally, deleted=tally.deleted + len(gone) - len(left))
         after = page[-1].key
         await alive()
-    return deleted
+    return tally

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from weakref import WeakValueDictionary
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP
 from dwd.connections.tls import client_context
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
@@ -16,6 +18,7 @@ from dwd.s3client.credentials import Credentials, HostCredentials
 from dwd.s3client.server import Server
 from dwd.security.keyring import Keyring
 from dwd.security.remote_keys import PURPOSE, open_remote_keys
+from dwd.transfer.remote_features import VERSION, StoredFeatures
 
 ASK_SECONDS = 10.0
 
@@ -43,6 +46,7 @@ class Remotes:
         self._clock = clock
         self._rng = rng
         self._servers: dict[tuple[str, bytes], Server] = {}
+        self._features: WeakValueDictionary[tuple[str, str], StoredFeatures] = WeakValueDictionary()
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
     async def bucket(self, remote: str, name: str) -> HttpBucket:
@@ -51,7 +55,11 @@ class Remotes:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.row(remote)
         place = Place(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
-        return HttpBucket(await self._server(row), self.credentials(row), place, name)
+        return HttpBucket(await self._server(row), self.credentials(row), place, name, self._feature_store(row, name))
+
+    async def probe(self, remote: str, bucket: str, folder: str) -> None:
+        """Finds out what a remote supports, unless that is known. It writes below `folder`."""
+        _ = await (await self.bucket(remote, bucket)).features(folder)
 
     def row(self, remote: str) -> RemoteRow:
         """Raises NotFound."""
@@ -83,6 +91,14 @@ class Remotes:
         if row.source is KeySource.STORED:
             return StoredCredentials(self, row.name)
         return HostCredentials(self._clock, row.profile)
+
+    def _feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
+        if self._meta.version(CONTROL_GROUP) < VERSION:
+            return None
+        found = self._features.get((row.name, bucket))
+        if found is None or found.row != row:
+            found = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)
+        return found
 
     async def _server(self, row: RemoteRow) -> Server:
         """By name and authority: one that is set anew with another authority is another server."""

@@ -15,6 +15,7 @@ from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFoun
 from dwd.jobs.kinds import LeaseLost, RunningJob
 from dwd.runtime.abreast import abreast
 from dwd.runtime.pacing import TokenBucket
+from dwd.s3client.core.paging import LoopGuard
 from dwd.s3client.ports import RemoteBucket, RemoteObject
 from dwd.transfer.copier import Copier
 from dwd.transfer.core.begun import Begun
@@ -29,7 +30,7 @@ TROUBLES_MAX = 10_000
 """So many objects that cannot be copied are no accident: the job ends."""
 _OF_ONE_OBJECT = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
 """What concerns an object, and not its server."""
-_OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused"})
+_OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
 """The same, by code: an object that its server cannot read, or gives only to who has its own key."""
 _OF_KEYS = frozenset({"remote.keys_expired", "remote.bad_keys"})
 
@@ -77,7 +78,9 @@ class Sweep:
 
     async def run(self) -> Tally:
         """From where the tally stands to the last object. Raises what concerns more than one object."""
+        guard = LoopGuard(self.tally.after)
         while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
+            guard.advance(page[-1].key)
             await self._cross(page)
             if self.tally.trouble_count - self.tally.kept > TROUBLES_MAX:
                 first = self.tally.troubles[0]
@@ -93,29 +96,51 @@ class Sweep:
         due, kept = await self._compare(page)
         self._page_bytes = sum(one.size for one in page)
         self._passed = self._page_bytes - sum(one.wanted.size for one in due)
-        copied: list[RemoteObject] = []
+        sent: set[str] = set()
+        absent: set[str] = set()
         troubles = [Trouble(key=one.key, why="what is there is newer, and was left") for one in kept]
 
         async def one(item: Due) -> None:
-            trouble = await self._copy(item)
-            if trouble is None:
-                copied.append(item.wanted)
+            outcome = await self._copy(item)
+            if isinstance(outcome, Trouble):
+                troubles.append(outcome)
             else:
-                troubles.append(trouble)
+                (sent if outcome else absent).add(item.wanted.key)
 
         await abreast(due, one, at_once=self._at_once)
+        lost = await self._not_stored([one for one in page if one.key in sent])
+        listed = await self._still_listed(absent)
+        troubles += [Trouble(key=key, why="the target accepted it, but does not hold it") for key in sorted(lost)]
+        troubles += [Trouble(key=key, why="it is listed, but the server says NoSuchKey") for key in sorted(listed)]
+        copied = [one for one in page if one.key in sent and one.key not in lost]
+        present = [one for one in page if one.key not in absent or one.key in listed]
         self._told = tuple(self._uploads.values())
         self.tally = replace(
             self.tally.with_troubles(troubles).with_uploads(self._told),
             after=page[-1].key,
-            objects=self.tally.objects + len(page),
-            bytes=self.tally.bytes + self._page_bytes,
+            objects=self.tally.objects + len(present),
+            bytes=self.tally.bytes + sum(one.size for one in present),
             changed=self.tally.changed + len(due),
             kept=self.tally.kept + len(kept),
             copied=self.tally.copied + len(copied),
             copied_bytes=self.tally.copied_bytes + sum(one.size for one in copied),
         )
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
+
+    async def _not_stored(self, sent: Sequence[RemoteObject]) -> set[str]:
+        """Returns the keys of the copies that the target does not show with their size."""
+        there = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
+        lost = set()
+        for one in sent:
+            found = there.get(one.key) or await self._target.find(one.key)
+            if found is None or found.size != one.size:
+                lost.add(one.key)
+        return lost
+
+    async def _still_listed(self, keys: set[str]) -> set[str]:
+        """Returns the keys that the source lists once more. Only the others were deleted."""
+        page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
+        return keys & {one.key for one in page}
 
     async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
         """What is to be copied, and what differs and is left."""
@@ -138,8 +163,8 @@ class Sweep:
             due.append(Due(wanted=wanted, there=found))
         return due, kept
 
-    async def _copy(self, due: Due) -> Trouble | None:
-        """None: it is there, or gone from the source. Raises what concerns more than this object."""
+    async def _copy(self, due: Due) -> Trouble | bool:
+        """Returns True if it was sent, and False if there is no such key. Raises what concerns other objects too."""
         tries = 0
         while True:
             try:
@@ -149,7 +174,7 @@ class Sweep:
             except DwError as error:
                 tries += 1
                 if error.code == "remote.no_such_key":
-                    return None
+                    return False
                 if error.code in _OF_KEYS:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
                 if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
@@ -157,7 +182,7 @@ class Sweep:
                         return Trouble(key=due.wanted.key, why=error.message)
                     raise
             else:
-                return None
+                return True
             await self._job.wait(float(tries))
 
     async def _passing(self, count: int) -> None:

@@ -86,6 +86,8 @@ class RemoteBucketContract:
 
     keys: ClassVar[tuple[str, ...]] = STRANGE_KEYS
     """Those that the server can hold."""
+    headers: ClassVar[ObjectHeaders] = HEADERS
+    """What the server keeps of HEADERS."""
     tells_parts: ClassVar[bool] = True
     """It says how large the first part of an object is."""
     names_missing_uploads: ClassVar[bool] = True
@@ -98,12 +100,12 @@ class RemoteBucketContract:
         data = pattern(size)
         assert await bucket.put("k", Given(data), headers=HEADERS) == md5(data)
         reader = await bucket.open("k", etag=md5(data))
-        assert (reader.info.headers, reader.info.size, reader.length) == (HEADERS, size, size)
+        assert (reader.info.headers, reader.info.size, reader.length) == (self.headers, size, size)
         assert reader.verifies
         assert await content(reader) == data
         found = await bucket.find("k")
         assert found is not None
-        assert (found.size, found.etag, found.headers) == (size, md5(data), HEADERS)
+        assert (found.size, found.etag, found.headers) == (size, md5(data), self.headers)
         if size > 100:
             part = await bucket.open("k", wanted=ByteRange(start=10, end=100))
             assert (part.length, part.info.size) == (90, size)
@@ -150,7 +152,7 @@ class RemoteBucketContract:
         if self.tells_parts:
             assert await bucket.first_part_bytes("k", etag=etag) == PART_BYTES
         reader = await bucket.open("k", etag=etag)
-        assert reader.info.headers == HEADERS
+        assert reader.info.headers == self.headers
         assert await content(reader) == b"".join(pieces)
 
     async def test_aborted_upload_is_gone_and_may_be_aborted_again(self, bucket: RemoteBucket) -> None:

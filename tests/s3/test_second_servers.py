@@ -2,61 +2,107 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from itertools import count
 from typing import ClassVar
 
 import pytest
 
+from dwd.dr.repository.targets.s3 import S3Target
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.s3client.bucket import HttpBucket
+from dwd.s3client.core.features import Feature
 from dwd.s3client.core.places import Place
 from dwd.s3client.core.requests import Keys
 from dwd.s3client.credentials import FixedCredentials
 from dwd.s3client.ports import RemoteBucket
 from dwd.s3client.server import Server
-from tests.contract.remote_bucket_contract import STRANGE_KEYS, RemoteBucketContract
-from tests.s3.second_servers import ACCESS_KEY, SECRET_KEY, SecondServer, moto, seaweedfs
+from dwd.transfer.finding import matches
+from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
+from tests.s3.second_servers import SERVERS, SecondServer
+from tests.twins.scripted_server import MemoryFeatures
+from tests.twins.two_sides import fill
 
+FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")
+"""A server that keeps objects in directories has no empty or dotted parts of a path, and no bytes in a directory."""
 _numbers = count()
 
 
-@pytest.fixture(scope="module")
-def weed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecondServer]:
-    with seaweedfs(tmp_path_factory.mktemp("weed")) as running:
-        yield running
-
-
-@pytest.fixture(scope="module")
-def aws(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecondServer]:
-    with moto(tmp_path_factory.mktemp("moto")) as running:
+@pytest.fixture(scope="class")
+def second(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecondServer]:
+    with SERVERS[request.cls.kind](tmp_path_factory.mktemp(request.cls.kind)) as running:
         yield running
 
 
 class OnSecondServer(RemoteBucketContract):
     """A bucket of its own for each test."""
 
+    kind: ClassVar[str]
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED}
+
     @pytest.fixture
     async def bucket(self, second: SecondServer) -> AsyncIterator[RemoteBucket]:
         name = f"contract-{next(_numbers)}"
         second.client().create_bucket(Bucket=name)
-        keys = FixedCredentials(Keys(access_key=ACCESS_KEY, secret_key=SECRET_KEY))
+        keys = FixedCredentials(Keys(access_key=second.access_key, secret_key=second.secret_key))
         async with Server(clock=SystemClock(), rng=SystemRng()) as server:
-            yield HttpBucket(server, keys, Place(endpoint=second.endpoint), name)
+            yield HttpBucket(server, keys, Place(endpoint=second.endpoint), name, MemoryFeatures())
+
+    async def test_probe_finds_the_features_and_leaves_nothing(self, bucket: HttpBucket) -> None:
+        assert await bucket.features("a/") == self.supports
+        assert await listed(bucket) == []
+        assert not await bucket.has_object_lock()
+
+    async def test_listing_resumes_after_every_key(self, bucket: HttpBucket) -> None:
+        await fill(bucket, dict.fromkeys(("a-b", "a.c/1", "a/", "a/1", "a/b/", "a/b/2", "a0", "e/", "z/"), b""))
+        objects = [one async for page in bucket.pages() for one in page]
+        for number, one in enumerate(objects, 1):
+            assert await listed(bucket, after=one.key) == [later.key for later in objects[number:]]
+        assert "a/1" in await matches(bucket, [one for one in objects if one.key == "a/1"], prefix="", after="a-b")
+
+    @pytest.mark.campaign
+    async def test_one_writer_creates_a_file_when_several_try(self, bucket: HttpBucket) -> None:
+        target = S3Target(bucket, "repo")
+        won = await asyncio.gather(*(target.put("a", [b"%d" % number]) for number in range(3)))
+        assert sorted(won) == [False, False, True]
+        assert await target.get("a") == b"%d" % won.index(True)
+        assert await target.get("a", 5, 5) == b""
+        await target.delete("never there")
+        assert await listed(bucket) == ["repo/a"]
 
 
 class TestSeaweedFs(OnSecondServer):
-    # It keeps objects in directories: paths with empty or dotted parts are others there, and a directory has no bytes.
-    keys: ClassVar = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")
-
-    @pytest.fixture
-    def second(self, weed: SecondServer) -> SecondServer:
-        return weed
+    kind = "seaweedfs"
+    keys: ClassVar = FILE_NAMES
 
 
 class TestMoto(OnSecondServer):
+    kind = "moto"
     names_missing_uploads: ClassVar = False  # it answers with a page about a KeyError
 
-    @pytest.fixture
-    def second(self, aws: SecondServer) -> SecondServer:
-        return aws
+
+@pytest.mark.campaign
+class TestMinio(OnSecondServer):
+    kind = "minio"
+    keys: ClassVar = FILE_NAMES
+
+
+@pytest.mark.campaign
+class TestGarage(OnSecondServer):
+    kind = "garage"
+    supports: ClassVar = set()
+    headers: ClassVar = replace(HEADERS, tags={})
+
+
+@pytest.mark.campaign
+class TestCeph(OnSecondServer):
+    kind = "ceph"
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH}
+    tells_parts: ClassVar = False
+
+    async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:
+        second.client().put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
+        assert await bucket.features("") == {Feature.TAGS, Feature.OBJECT_LOCK}
+        assert [await S3Target(bucket, "").put("a", [data]) for data in (b"1", b"2")] == [True, False]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
@@ -42,6 +43,8 @@ DELETED_MAX = 1_000
 class FarBucket(OwnBucket):
     """The bucket on the remote. `failure`: what every request meets; `opaque`: its etags are no digests; `lavish`: it
     lists everything in one page; `deaf`: it does not hear where a listing is to begin.
+
+    Source: AWS S3 API Reference, Object (ETags of SSE-KMS) and DeleteObjects (1,000 keys). The rest are made-up faults.
     """
 
     failure: DwError | None = None
@@ -127,7 +130,7 @@ async def depot_node(root: Path, clock: Clock = CLOCK) -> AsyncIterator[DepotNod
             assert (remote, name) == ("far", "cold")
             return far
 
-        remotes: Any = SimpleNamespace(bucket=bucket)
+        remotes: Any = SimpleNamespace(bucket=bucket, probe=AsyncMock())
         topology = NodeTopology(cluster.topology, NodeId(1))
         depots = RemoteDepots(
             remotes=remotes, meta=node.meta, keys=node.context.keys, cluster=ClusterId(CLUSTER), clock=clock

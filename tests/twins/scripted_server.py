@@ -1,7 +1,12 @@
-"""An S3 server that answers what a test tells it to: one scripted answer a request, in order, the last one for ever."""
+"""An S3 server that answers what a test tells it to: one scripted answer a request, in order, the last one for ever.
+
+It has no S3 behaviour of its own. Each test module cites the sources of the answers that it scripts.
+Source: AWS S3 API Reference, "Error responses", for the document that `error` makes.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -10,6 +15,7 @@ from aiohttp import web
 
 from dwd.runtime.clock import SystemClock
 from dwd.s3client.bucket import HttpBucket
+from dwd.s3client.core.features import Features
 from dwd.s3client.core.places import Place
 from dwd.s3client.core.requests import Keys
 from dwd.s3client.credentials import Credentials, FixedCredentials
@@ -27,6 +33,8 @@ class Scripted:
     body: bytes = b""
     headers: Mapping[str, str] = field(default_factory=dict)
     cut: int | None = None
+    chunked: bool = False
+    """The body is sent without a length."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,6 +55,20 @@ def error(code: str, message: str = "told so", *, status: int = 400, more: str =
     )
 
 
+class MemoryFeatures:
+    """Implements `FeatureStore`."""
+
+    def __init__(self, features: Features | None = None) -> None:
+        self.lock = asyncio.Lock()
+        self._features = features
+
+    def load(self) -> Features | None:
+        return self._features
+
+    async def save(self, features: Features) -> None:
+        self._features = features
+
+
 class NoChance:
     """A `Rng` by which nobody ever waits."""
 
@@ -65,7 +87,7 @@ class NoChance:
 
 @asynccontextmanager
 async def scripted(
-    answers: Sequence[Scripted], *, credentials: Credentials | None = None
+    answers: Sequence[Scripted], *, credentials: Credentials | None = None, store: MemoryFeatures | None = None
 ) -> AsyncIterator[tuple[HttpBucket, list[Seen]]]:
     """A client of the bucket "bkt" there, and what it asked so far."""
     seen: list[Seen] = []
@@ -77,7 +99,7 @@ async def scripted(
     keys = credentials or FixedCredentials(Keys(access_key="AKID", secret_key=SECRET))
     try:
         async with Server(clock=SystemClock(), rng=NoChance()) as server:
-            yield HttpBucket(server, keys, Place(endpoint=f"http://127.0.0.1:{port}"), "bkt"), seen
+            yield HttpBucket(server, keys, Place(endpoint=f"http://127.0.0.1:{port}"), "bkt", store), seen
     finally:
         await runner.cleanup()
 
@@ -89,7 +111,8 @@ def _application(left: list[Scripted], seen: list[Seen]) -> web.Application:
         seen.append(Seen(method=request.method, target=request.raw_path, headers=headers, body=body))
         said = left.pop(0) if len(left) > 1 else left[0]
         response = web.StreamResponse(
-            status=said.status, headers={"content-length": str(len(said.body)), **said.headers}
+            status=said.status,
+            headers={**({} if said.chunked else {"content-length": str(len(said.body))}), **said.headers},
         )
         await response.prepare(request)
         if request.method != "HEAD":
@@ -98,6 +121,6 @@ def _application(left: list[Scripted], seen: list[Seen]) -> web.Application:
             request.transport.close()
         return response
 
-    application = web.Application()
+    application = web.Application(client_max_size=16 << 20)
     application.router.add_route("*", "/{path:.*}", answer)
     return application

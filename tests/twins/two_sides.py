@@ -24,6 +24,8 @@ class Odd(OwnBucket):
     """A bucket that may misbehave. `failures`: what opening a key raises, as long as the list lasts; `opaque`: its
     etags are no digests, as of objects with a key of their own; `reads`: which keys were opened; `told`: what happens
     whenever one is.
+
+    Source: AWS S3 API Reference, Object, for ETags that are no digests. The failures are made up.
     """
 
     def __init__(self, objects: MemoryObjects, clock: Clock, name: str) -> None:

@@ -13,7 +13,9 @@ from dwd.meta.core.control.remote_rows import RemoteRow
 from dwd.pb.admin.v1 import remotes_pb2 as pb
 from dwd.pb.admin.v1 import remotes_pb2_grpc
 from dwd.rpc.guard import peer_of
+from dwd.s3client.core.features import Features
 from dwd.transfer.mirrors import Mirror, mirrors
+from dwd.transfer.remote_features import features_of
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -44,7 +46,9 @@ class RemotesServicer(remotes_pb2_grpc.RemotesServicer):
         return remote_info(await remotes.set_remote(self._context, wish, by=str(peer_of(context))))
 
     async def ListRemotes(self, request: pb.ListRemotesRequest, context: Context) -> pb.ListRemotesReply:
-        return pb.ListRemotesReply(remotes=[remote_info(row) for row in await remotes.list_remotes(self._context)])
+        rows = await remotes.list_remotes(self._context)
+        topology = self._context.meta.view.topology()
+        return pb.ListRemotesReply(remotes=[remote_info(row, features_of(topology, row)) for row in rows])
 
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
         now = self._context.clock.unix_ms()
@@ -55,7 +59,7 @@ class RemotesServicer(remotes_pb2_grpc.RemotesServicer):
         return pb.RemoveRemoteReply()
 
 
-def remote_info(row: RemoteRow) -> pb.RemoteInfo:
+def remote_info(row: RemoteRow, features: Features | None = None) -> pb.RemoteInfo:
     return pb.RemoteInfo(
         name=row.name,
         endpoint=row.endpoint,
@@ -67,6 +71,8 @@ def remote_info(row: RemoteRow) -> pb.RemoteInfo:
         access_key=row.access_key,
         changed_unix_ms=stamp_ms(row.changed),
         changed_by=row.changed_by,
+        probed=features is not None,
+        supports=sorted(one.value for one in features or ()),
     )
 
 

@@ -36,6 +36,8 @@ class Listing:
 
 def read(data: bytes, root: str) -> Work[Element]:
     """The root of an answer. Raises Corrupt remote.malformed_answer."""
+    if f"<{(alias := root.removesuffix('Result') + 'Response')} ".encode() in data[:200]:  # as moto names some roots
+        root = alias
     try:
         return (yield from parse_document(data.strip(), root))
     except InvalidArgument as error:
@@ -51,10 +53,13 @@ def read_listing(data: bytes) -> Work[Listing]:
         if number % ROWS_A_PIECE == ROWS_A_PIECE - 1:
             yield
         objects.append(_listed(texts_of(one), decode))
+    if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
+        raise malformed("a listing that leaves out some of its keys")
+    token = text_of(tree, "NextContinuationToken") or ""
     return Listing(
         objects=tuple(objects),
-        truncated=text_of(tree, "IsTruncated") == "true",
-        token=text_of(tree, "NextContinuationToken") or "",
+        truncated=_is_truncated(tree, unsaid=bool(objects or token)),
+        token=token,
         last=objects[-1].key if objects else "",
     )
 
@@ -83,7 +88,21 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
         ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
         ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
     )
-    return versions, following if text_of(tree, "IsTruncated") == "true" else ()
+    truncated = _is_truncated(tree, unsaid=bool(following[0][1]))
+    if not all(one.key for one in versions) or (truncated and not following[0][1]):
+        raise malformed("a listing of versions that lacks a key")
+    return versions, following if truncated else ()
+
+
+def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
+    """Returns whether another page must be asked for. `unsaid` applies where the server leaves that out."""
+    said = text_of(tree, "IsTruncated")
+    if said is None and tree.children:
+        return unsaid
+    word = (said or "").strip().lower()
+    if word not in {"true", "1", "false", "0"}:
+        raise malformed("a listing that does not say whether it is complete")
+    return word in {"true", "1"}
 
 
 def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
@@ -108,7 +127,9 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
         if not number or "ETag" not in said:
             raise malformed("a part without a number or etag")
         found.append(CompletedPart(number=number, etag=unquoted(said["ETag"])))
-    more = text_of(tree, "IsTruncated") == "true" and found
+    more = _is_truncated(tree, unsaid=bool(found))
+    if more and not found:
+        raise malformed("a listing that does not say how it goes on")
     return tuple(found), found[-1].number if more else 0
 
 
@@ -117,6 +138,17 @@ def read_tags(data: bytes) -> Work[dict[str, str]]:
     tree = yield from read(data, "Tagging")
     said = [texts_of(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
     return {one.get("Key", ""): one.get("Value", "") for one in said}
+
+
+def read_completion(data: bytes) -> Work[str]:
+    """Reads CompleteMultipartUpload, and returns the ETag, which may be empty."""
+    return unquoted(text_of((yield from read(data, "CompleteMultipartUploadResult")), "ETag") or "")
+
+
+def read_object_lock(data: bytes) -> Work[bool]:
+    """Reads GetObjectLockConfiguration, and returns whether the lock is enabled."""
+    tree = yield from read(data, "ObjectLockConfiguration")
+    return (text_of(tree, "ObjectLockEnabled") or "").strip() == "Enabled"
 
 
 def read_text(data: bytes, root: str, name: str) -> Work[str]:
@@ -130,7 +162,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
     """Of DeleteObjects, which answers 200 whatever became of the single ones."""
     tree = yield from read(data, "DeleteResult")
-    said = [texts_of(one) for one in children(tree, "Error")]
+    said = [texts_of(one) for one in children(tree, "Error") if text_of(one, "Code") != "NoSuchKey"]
     return tuple(Undeleted(key=one.get("Key", ""), why=one.get("Message") or one.get("Code", "")) for one in said)
 
 

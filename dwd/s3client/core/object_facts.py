@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import quote, urlencode
 
+from dwd.base.errors import Conflict
 from dwd.base.numbers import parse_number
 from dwd.objects.core.etags import is_digest
-from dwd.objects.values import Checksum, ObjectHeaders, Precondition
-from dwd.s3client.core.answers import malformed, quoted, unquoted
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.values import Checksum, ObjectHeaders
+from dwd.s3client.core.answers import malformed, unquoted
 from dwd.s3client.ports import RemoteObject
 from dwd.s3protocol.checksums import KIND_OF_HEADER
 from dwd.s3protocol.dates import parse_http_date
@@ -31,6 +33,8 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
     if size is None or modified is None:
         raise malformed("an object without a length or date")
     etag = unquoted(headers.get("etag", ""))
+    if _is_web_page(etag, headers):
+        raise malformed("a web page in place of an object")
     return RemoteObject(
         key=key,
         size=size,
@@ -53,7 +57,35 @@ def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
 def size_of(headers: Mapping[str, str]) -> int | None:
     """Of the whole object, also where a part of it is answered."""
     total = headers.get("content-range", "").rpartition("/")[2]
-    return parse_number(total or headers.get("content-length", ""))
+    return parse_number(total or headers.get("content-length") or headers.get("x-goog-stored-content-length", ""))
+
+
+def is_decompressed(headers: Mapping[str, str]) -> bool:
+    """Returns whether Google Cloud Storage has unpacked an object that it stores with gzip."""
+    return headers.get("x-goog-stored-content-encoding") == "gzip" and headers.get("content-encoding") != "gzip"
+
+
+def check_download(key: str, status: int, headers: Mapping[str, str], etag: str, wanted: ByteRange | None) -> None:
+    """Raises Conflict or Corrupt unless an answer to GET holds the state and the bytes that were asked for."""
+    found = object_of(key, headers)
+    if is_decompressed(headers):
+        raise malformed("an object that is unpacked on its way; give it Cache-Control: no-transform")
+    if etag and found.etag != etag:
+        raise Conflict("remote.changed", f"the server sent another state of {key!r} than was asked for")
+    start, end = (0, found.size) if wanted is None else (wanted.start, min(wanted.end, found.size))
+    if "content-range" in headers:
+        right = headers["content-range"].endswith(f" {start}-{end - 1}/{found.size}")
+    else:
+        right = status == 200 and (start, end) == (0, found.size)
+    if not right:
+        raise malformed("other bytes of the object than were asked for")
+
+
+def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
+    """Web servers send a length and a date too, but neither S3's headers nor its kind of ETag."""
+    if is_digest(etag.partition("-")[0]) or any(name.startswith(("x-amz-", "x-goog-")) for name in headers):
+        return False
+    return not etag or headers.get("content-type", "").startswith("text/html")
 
 
 def has_own_key(headers: Mapping[str, str]) -> bool:
@@ -74,14 +106,6 @@ def headers_of(said: ObjectHeaders) -> dict[str, str]:
         **said.system,
         **{_USER_PREFIX + name: value for name, value in said.user.items()},
     }
-
-
-def conditions_of(precondition: Precondition) -> dict[str, str]:
-    found = {}
-    for name, etags in (("if-match", precondition.if_match), ("if-none-match", precondition.if_none_match)):
-        if etags:
-            found[name] = ", ".join(etag if etag == "*" else quoted(etag) for etag in etags)
-    return found
 
 
 def _checksum(headers: Mapping[str, str]) -> Checksum | None:

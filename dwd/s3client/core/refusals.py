@@ -31,6 +31,10 @@ TEXT_CHARACTERS_MAX = 200
 
 _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "NoSuchKey": (NotFound, "remote.no_such_key", ""),
+    "NoSuchVersion": (NotFound, "remote.no_such_key", ""),
+    "ObjectLockConfigurationNotFoundError": (NotFound, "remote.no_object_lock", ""),
+    "ObjectLockConfigurationNotFound": (NotFound, "remote.no_object_lock", ""),
+    "NoSuchObjectLockConfiguration": (NotFound, "remote.no_object_lock", ""),
     "NoSuchBucket": (NotFound, "remote.no_such_bucket", "is the bucket's name right, and the server's?"),
     "NoSuchUpload": (NotFound, "remote.no_such_upload", ""),
     "AccessDenied": (PermissionDenied, "remote.denied", "give the key the right to do this, or use another one"),
@@ -66,10 +70,8 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
 _BY_STATUS: Mapping[int, str] = {
     401: "InvalidAccessKeyId",
     403: "AccessDenied",
-    404: "NoSuchKey",
     408: "RequestTimeout",
     412: "PreconditionFailed",
-    416: "InvalidRange",
     429: "SlowDown",
     500: "InternalError",
     501: "NotImplemented",
@@ -77,7 +79,10 @@ _BY_STATUS: Mapping[int, str] = {
     503: "SlowDown",
     504: "InternalError",
 }
-"""Where there is no document: answers to HEAD have none, and proxies write pages of their own."""
+"""Where there is no document: answers to HEAD have none, and proxies write pages of their own.
+
+404 and 416 are left out on purpose: only S3's own error code shows that something does not exist.
+"""
 _INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
 """With these a server says that it has no room. The error then has the field `full`."""
@@ -101,10 +106,16 @@ def refusal(status: int, headers: Mapping[str, str], body: bytes) -> Refusal:
 
 def refusal_within(body: bytes) -> DwError | None:
     """The error that stands in an answer of 200."""
+    body = body.lstrip()
     if b"<Error" not in body[:DOCUMENT_BYTES_MAX]:
         return None
     said = _document(body)
     return _error(500, said["Code"], said.get("Message", ""), {}, body) if "Code" in said else None
+
+
+def is_unsupported(error: DwError) -> bool:
+    """Returns whether S3 itself, and no proxy, says that it does not take a header or an operation."""
+    return error.fields.get("s3_code") in {"NotImplemented", "InvalidArgument", "MethodNotAllowed"}
 
 
 def _document(body: bytes) -> dict[str, str]:
@@ -125,10 +136,13 @@ def _error(status: int, code: str, message: str, headers: Mapping[str, str], bod
     else:
         told = f"the server answered {status}"
     if found is None:
-        error = DwError("remote.refused", told)
+        error = DwError(
+            "remote.refused", told, hint="" if code else "check the address, and any proxy before the server"
+        )
     else:
         kind, ours, hint = found
         error = kind(ours, told, hint=hint)
+    error.fields.update(http_status=status, s3_code=_short(code))
     if status == _INSUFFICIENT_STORAGE or code in _FULL:
         error.fields["full"] = True
     return error

@@ -7,6 +7,7 @@ Source: AWS "Authenticating Requests: Using the Authorization Header" and "... U
 
 from __future__ import annotations
 
+import base64
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -45,6 +46,10 @@ class Request:
     document: bytes = b""
     streams: bool = False
     """Its body comes from elsewhere, and is not signed."""
+    accepts_gzip: bool = False
+    """The header that says so is not signed, because proxies rewrite it."""
+    slow: bool = False
+    """The server may send white space for minutes before its answer."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +94,8 @@ class Signer:
         headers["authorization"] = (
             f"{ALGORITHM} Credential={keys.access_key}/{scope}, SignedHeaders={signed}, Signature={made}"
         )
+        if request.accepts_gzip:
+            headers["accept-encoding"] = "gzip"
         url = f"{base}{path}?{query}" if query else base + path
         return SignedRequest(method=request.method, url=url, headers=headers, document=request.document)
 
@@ -111,3 +118,8 @@ class Signer:
         if not {".", ".."}.isdisjoint(request.key.split("/")):  # browsers would take such segments out of the path
             path = start + encode(request.key)
         return f"{base}{path}?{query}&X-Amz-Signature={made}"
+
+
+def content_md5(document: bytes) -> str:
+    """Returns the value of the header Content-MD5."""
+    return base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()

@@ -98,6 +98,7 @@ async def test_remote_holds_locked_roots_that_no_delete_marker_hides(
 
 
 async def test_listing_of_versions_goes_on_where_the_server_says() -> None:
+    """Source: AWS S3 API Reference, ListObjectVersions, for the markers."""
     more = "<IsTruncated>true</IsTruncated><NextKeyMarker>a</NextKeyMarker><NextVersionIdMarker>7</NextVersionIdMarker>"
     pages = (f"{more}<Version><Key>a</Key></Version>", "<Version><Key>b</Key></Version>")
     answers = [Scripted(body=f"<ListVersionsResult>{page}</ListVersionsResult>".encode()) for page in pages]

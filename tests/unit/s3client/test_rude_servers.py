@@ -1,4 +1,13 @@
-"""What the client makes of servers that are busy, broken, elsewhere, or no S3 servers at all."""
+"""What the client makes of servers that are busy, broken, elsewhere, or no S3 servers at all.
+
+Source: the AWS S3 API Reference. Answers that are not listed here are made-up faults.
+* "Error responses": every error code with its status, among them SlowDown, ExpiredToken and the redirects.
+* HeadBucket: x-amz-bucket-region.
+* GetObject: ranges, If-Match, checksums and x-amz-tagging-count. GetObjectTagging: its document.
+* Object: the ETag of parts or of SSE-KMS is no MD5.
+* CompleteMultipartUpload: white space, and an error after 200.
+* ListObjectsV2: IsTruncated and the continuation token.
+"""
 
 from __future__ import annotations
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -334,3 +335,17 @@ async def test_bytes_pass_as_fast_as_they_may(sides: TwoSides) -> None:
 async def test_wrong_arguments_are_refused(sides: TwoSides, arguments: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
         await ImportKind(sides).plan(arguments, force=False)
+
+
+async def test_import_fails_when_a_key_stays_listed_but_cannot_be_found(sides: TwoSides) -> None:
+    await fill(sides.far, {"a": b"1", "k": b"2"})
+    sides.far.failures["k"] = [DwError("remote.no_such_key", "no such key")]
+    with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'k': it is listed"):
+        await carry_out(ImportKind(sides), ARGUMENTS)
+
+
+async def test_import_fails_when_the_target_confirms_what_it_did_not_store(sides: TwoSides) -> None:
+    await fill(sides.far, {"k": b"1"})
+    sides.near.put = AsyncMock(return_value=md5(b"1"))  # type: ignore[method-assign]
+    with pytest.raises(Conflict, match="'k': the target accepted it, but does not hold it"):
+        await carry_out(ImportKind(sides), ARGUMENTS)

@@ -1,26 +1,31 @@
 """A target below a prefix of an S3 bucket.
 
-Hazard: the server must honour `If-None-Match: *`. `create_repository` tries that out.
+A file is created with `If-None-Match: *`, or under a lock file where the server lacks that.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager
 
-from dwd.base.errors import Conflict, DwError, NoSpace, OutcomeUnknown, PermissionDenied
+from dwd.base.errors import Conflict, DwError, NoSpace, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.dr.repository.core.damage import missing
+from dwd.dr.repository.targets.lock_files import STALE_SECONDS, locked
 from dwd.dr.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
 from dwd.s3client.bucket import HttpBucket
+from dwd.s3client.core.features import Feature
 from dwd.s3client.ports import RemoteObject
 
-CALL_SECONDS = 600.0
+CALL_SECONDS = STALE_SECONDS - 300.0
+"""A writer gives up well before others ignore its lock file."""
 CHUNK_BYTES = 256 * KIB
+_NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _IF_ABSENT = Precondition(if_none_match=("*",))
 
 
@@ -32,10 +37,21 @@ class S3Target:
         self._prefix = f"{prefix.strip('/')}/".lstrip("/")
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
+        bucket, body, scratch = self._bucket, _Pieces(pieces), f"{self._prefix}partial/"
+
+        async def put_atomically(key: str) -> bool:
+            if supported := Feature.IF_NONE_MATCH in await bucket.features(scratch):
+                _ = await bucket.put(key, body, precondition=_IF_ABSENT)
+            return supported
+
         async with self._asking(path) as key:
             try:
-                _ = await self._bucket.insist(lambda: self._bucket.put(key, _Pieces(pieces), precondition=_IF_ABSENT))
-            except Conflict:
+                if not await bucket.insist(lambda: put_atomically(key)):
+                    async with locked(bucket, f"{scratch}lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"):
+                        _ = await bucket.insist(lambda: bucket.put(key, body, precondition=_IF_ABSENT))
+            except Conflict as error:
+                if error.code != "remote.changed":
+                    raise
                 return False
         return True
 
@@ -102,6 +118,8 @@ class S3Target:
         except DwError as error:
             if error.code == "remote.no_such_key":
                 raise missing(path) from None
+            if error.code in _NOT_UNDERSTOOD and not error.retryable:  # as Corrupt, it would condemn a sound file
+                raise Unavailable("repository.bad_answer", error.message, hint=error.hint, file=path) from error
             if error.fields.get("full"):
                 raise NoSpace("storage.no_space", f"no space left for {path}: {error.message}", file=path) from None
             error.fields["file"] = path

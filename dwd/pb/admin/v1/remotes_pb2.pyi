@@ -82,6 +82,8 @@ class RemoteInfo(_message.Message):
     ACCESS_KEY_FIELD_NUMBER: _builtins.int
     CHANGED_UNIX_MS_FIELD_NUMBER: _builtins.int
     CHANGED_BY_FIELD_NUMBER: _builtins.int
+    PROBED_FIELD_NUMBER: _builtins.int
+    SUPPORTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     endpoint: _builtins.str
     """empty: AWS"""
@@ -93,6 +95,12 @@ class RemoteInfo(_message.Message):
     access_key: _builtins.str
     changed_unix_ms: _builtins.int
     changed_by: _builtins.str
+    probed: _builtins.bool
+    """a remote is probed when a mirror, a storage class or a backup first writes to it"""
+    @_builtins.property
+    def supports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """"if-match", "if-match-unquoted", "if-none-match", "object-lock", "tags" """
+
     def __init__(
         self,
         *,
@@ -106,10 +114,12 @@ class RemoteInfo(_message.Message):
         access_key: _builtins.str = ...,
         changed_unix_ms: _builtins.int = ...,
         changed_by: _builtins.str = ...,
+        probed: _builtins.bool = ...,
+        supports: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "changed_by", b"changed_by", "changed_unix_ms", b"changed_unix_ms", "endpoint", b"endpoint", "name", b"name", "own_authority", b"own_authority", "profile", b"profile", "region", b"region", "source", b"source", "virtual_host", b"virtual_host"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "changed_by", b"changed_by", "changed_unix_ms", b"changed_unix_ms", "endpoint", b"endpoint", "name", b"name", "own_authority", b"own_authority", "probed", b"probed", "profile", b"profile", "region", b"region", "source", b"source", "supports", b"supports", "virtual_host", b"virtual_host"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
