@@ -47,7 +47,7 @@ _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
 class HttpBucket:
-    """Implements `dwd.s3client.ports.RemoteBucket`."""
+    """Implements `dwd.s3client.ports.RemoteBucket` and `MayDropTags`."""
 
     def __init__(
         self, server: Server, credentials: Credentials, place: Place, name: str, store: FeatureStore | None = None
@@ -224,6 +224,16 @@ class HttpBucket:
         if found is None or found.etag != composite_etag([part.etag for part in parts]):
             raise answers.malformed("a completed upload without an ETag, whose object is not there")
         return found.etag
+
+    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
+        found = await self.find(key)
+        if found is None or found.etag != etag or found.headers.tags:
+            return
+        try:
+            _ = await self._dialogue.command(_with_document("PUT", key, "tagging", answers.tagging(tags)))
+        except DwError as error:
+            if error.code != "remote.not_offered":
+                raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:

@@ -6,7 +6,7 @@ object API, which is the twin in memory too where that API is.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
@@ -45,6 +45,15 @@ class KnowsMd5(Protocol):
     """A body that can tell its MD5 before it is read. Any other body is held in memory while it is sent over HTTP."""
 
     async def md5(self) -> bytes: ...
+
+
+@runtime_checkable
+class MayDropTags(Protocol):
+    """A bucket whose server may ignore the tags of a multipart upload, as Ceph 16 does."""
+
+    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
+        """Sets the tags if this state of the object has none, unless the server knows no tags."""
+        ...
 
 
 class RemoteReader(Body, Protocol):

@@ -21,7 +21,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.values import Checksum, CompletedPart, Precondition
 from dwd.runtime.abreast import abreast
 from dwd.runtime.files import Buffer
-from dwd.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
+from dwd.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
 from dwd.transfer.core.begun import Begun
 from dwd.transfer.core.cutting import cut, cuts_alike, own_part_bytes, parts_told
 from dwd.transfer.core.sameness import copied_headers
@@ -147,8 +147,12 @@ class Copier:
         elif composite_etag([part.etag for part in made]) != wanted.etag:
             await self._abort(wanted.key, upload)
             return False
-        _ = await self._target.complete_upload(wanted.key, upload, made, precondition=precondition)
+        etag = await self._target.complete_upload(wanted.key, upload, made, precondition=precondition)
         del self._uploads[wanted.key]
+        if isinstance(self._target, MayDropTags):
+            found = await self._source.find(wanted.key)
+            if found is not None and found.headers.tags:
+                await self._target.ensure_tags(wanted.key, found.headers.tags, etag=etag)
         return True
 
     async def _begin(self, wanted: RemoteObject, part_bytes: int) -> tuple[str, dict[int, CompletedPart]]:

@@ -25,7 +25,7 @@ class StoredFeatures:
     def __init__(self, meta: MetaClient, clock: Clock, row: RemoteRow, bucket: str) -> None:
         self.lock = asyncio.Lock()
         self.row = row
-        self._setting = _prefix(row.name) + bucket
+        self._setting = f"{_prefix(row.name)}{bucket}/"  # a name that ends in .123 would belong to a region
         self._meta = meta
         self._clock = clock
         self._known: Features | None = None

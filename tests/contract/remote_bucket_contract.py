@@ -18,7 +18,7 @@ from dwd.objects.core.etags import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.values import Checksum, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
-from dwd.s3client.ports import RemoteBucket, RemoteReader
+from dwd.s3client.ports import MayDropTags, RemoteBucket, RemoteReader
 
 PART_BYTES = 5 * 1024 * 1024
 STRANGE_KEYS = (
@@ -149,10 +149,12 @@ class RemoteBucketContract:
         assert await bucket.parts("k", upload) == tuple(made)
         etag = await bucket.complete_upload("k", upload, made)
         assert etag == composite_etag([part.etag for part in made])
+        if isinstance(bucket, MayDropTags):
+            await bucket.ensure_tags("k", HEADERS.tags, etag=etag)
         if self.tells_parts:
             assert await bucket.first_part_bytes("k", etag=etag) == PART_BYTES
         reader = await bucket.open("k", etag=etag)
-        assert reader.info.headers == self.headers
+        assert reader.info.headers == self.headers, reader.info.headers
         assert await content(reader) == b"".join(pieces)
 
     async def test_aborted_upload_is_gone_and_may_be_aborted_again(self, bucket: RemoteBucket) -> None:

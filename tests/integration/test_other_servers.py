@@ -17,7 +17,7 @@ from tests.s3.second_servers import SERVERS, SecondServer
 
 pytestmark = pytest.mark.campaign
 SIZES = {"empty": 0, "a/b c+ü&<%41.txt": 5, "a/block": 70_000, "a-b": 1, "in parts": 11 * MIB}
-SAID = {"ContentType": "text/x-old", "Metadata": {"of": "old"}}
+SAID = {"ContentType": "text/x-old", "Metadata": {"of": "old"}, "Tagging": "a=b"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,6 +104,8 @@ def test_mirror_creates_replaces_and_deletes(sides: Sides) -> None:
     sides.do("job", "cancel", mirror["job"], "--yes")
     assert not mirror["troubles"], mirror
     assert differing(sides.there, "back", objects) == []
+    if sides.server.name != "garage":
+        assert sides.there.get_object_tagging(Bucket="back", Key="in parts")["TagSet"] == [{"Key": "a", "Value": "b"}]
     (remote,) = sides.do("remote", "list")["remotes"]
     assert remote["probed"]
     assert ("if-none-match" in remote["supports"]) == (sides.server.name != "garage")

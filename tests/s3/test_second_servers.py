@@ -80,6 +80,7 @@ class TestSeaweedFs(OnSecondServer):
 
 class TestMoto(OnSecondServer):
     kind = "moto"
+    tells_parts: ClassVar = False  # it compares If-Match with the ETag of the part
     names_missing_uploads: ClassVar = False  # it answers with a page about a KeyError
 
 

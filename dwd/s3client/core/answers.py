@@ -8,7 +8,7 @@ Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUp
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from urllib.parse import unquote_plus
 
@@ -179,6 +179,12 @@ def deletion(objects: Sequence[RemoteObject]) -> bytes:
         for one in objects
     )
     return document("Delete", element("Quiet", True), *rows)
+
+
+def tagging(tags: Mapping[str, str]) -> bytes:
+    """Returns the document that sets the tags of an object."""
+    rows = (f"<Tag>{element('Key', name)}{element('Value', value)}</Tag>" for name, value in tags.items())
+    return document("Tagging", "<TagSet>", *rows, "</TagSet>")
 
 
 def retention(until_unix_ms: int) -> bytes:
