@@ -59,6 +59,7 @@ class HttpBucket:
         self._phase_seconds = server.phase_seconds
         self._store = store
         self._refused: set[Feature] = set()
+        self._probe_refused = False
         self.insist = self._dialogue.insist
 
     async def features(self, folder: str) -> Features:
@@ -282,7 +283,8 @@ class HttpBucket:
         if not (precondition.if_match or precondition.if_none_match):
             yield {}
             return
-        features = await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
+        features = await self._features_at(key)
+        check_first |= self._probe_refused
         feature = needed_for(precondition, features)
         # Ceph 16, known by its If-Match, ignores If-None-Match once versioning is switched on, also after the probe.
         check_first |= feature is Feature.IF_NONE_MATCH and Feature.IF_MATCH not in features
@@ -299,6 +301,17 @@ class HttpBucket:
             elif not wrongly:
                 raise
             raise Unavailable("remote.condition_refused", f"the server refuses {feature}", hint="try again") from error
+
+    async def _features_at(self, key: str) -> Features:
+        """A policy may allow the write of this key and still refuse the probe's object beside it."""
+        if not self._probe_refused:
+            try:
+                return await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
+            except DwError as error:
+                if error.code != "remote.denied":
+                    raise
+                self._probe_refused = True
+        return ASSUMED - self._refused
 
     async def _is_absent(self, key: str) -> bool:
         """Asks by GET, because a 404 to HEAD may as well mean a missing bucket, or come from a proxy."""

@@ -25,7 +25,7 @@ from dwd.s3client.core.places import Place
 from dwd.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, refusal, refusal_within
 from dwd.s3client.core.requests import Keys, Request, Signer
 from dwd.s3client.credentials import Credentials
-from dwd.s3client.server import Server, lower, translated
+from dwd.s3client.server import PROGRESS_BYTES, Server, lower, translated
 
 ANSWER_BYTES_MAX = 16 * MIB
 """A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
@@ -152,11 +152,13 @@ class Dialogue:
 
 
 async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
-    """Reads a body to its end, or until it is longer than `bytes_max`."""
+    """Reads a body to its end, or until it is longer than `bytes_max`. Each PROGRESS_BYTES have `seconds`."""
     body = bytearray()
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(seconds) as timeout:
             while len(body) <= bytes_max and (piece := await response.content.readany()):
+                if len(body) % PROGRESS_BYTES + len(piece) >= PROGRESS_BYTES:
+                    timeout.reschedule(asyncio.get_running_loop().time() + seconds)
                 body += piece
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         raise translated(error) from error

@@ -10,7 +10,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
-from types import TracebackType
+from types import SimpleNamespace, TracebackType
 from typing import Self
 
 import aiohttp
@@ -29,7 +29,9 @@ from dwd.s3client.core.requests import SignedRequest
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
-"""The time for each phase of a call: the head of the answer, a document, or PROGRESS_BYTES of an object."""
+"""The time for each phase of a call: the head of the answer, or PROGRESS_BYTES of a body."""
+QUEUE_PHASES = 60
+"""A call waits so many phases for a free connection, since long transfers may hold them all."""
 PROGRESS_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
@@ -46,7 +48,11 @@ class Server:
         self.rng = rng
         self.phase_seconds = SILENCE_SECONDS_MAX
         self.breather = Breather(rng)
+        queue = aiohttp.TraceConfig()
+        queue.on_connection_queued_start.append(_queued)
+        queue.on_connection_queued_end.append(_dequeued)
         self._session = aiohttp.ClientSession(
+            trace_configs=[queue],
             connector=aiohttp.TCPConnector(
                 limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=_open_socket
             ),
@@ -85,9 +91,9 @@ class Server:
         """The head of the answer, whatever its status; to be closed, or read to its end. Raises as `translated`."""
         timeout, waiting = asyncio.timeout(self.phase_seconds), True
 
-        def restart(running: bool) -> None:
+        def restart(phases: int | None) -> None:
             if waiting and not timeout.expired():  # the body may still be sent after an early answer
-                timeout.reschedule(asyncio.get_running_loop().time() + self.phase_seconds if running else None)
+                timeout.reschedule(asyncio.get_running_loop().time() + phases * self.phase_seconds if phases else None)
 
         try:
             async with timeout:
@@ -97,6 +103,7 @@ class Server:
                     headers=request.headers,
                     data=_timed(body, restart) if body is not None else request.document or None,
                     allow_redirects=False,
+                    trace_request_ctx={"restart": restart},
                 )
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise translated(error) from error
@@ -104,17 +111,25 @@ class Server:
             waiting = False
 
 
-async def _timed(body: AsyncIterator[Buffer], restart: Callable[[bool], None]) -> AsyncIterator[Buffer]:
+async def _queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+    context.trace_request_ctx["restart"](QUEUE_PHASES)
+
+
+async def _dequeued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+    context.trace_request_ctx["restart"](1)
+
+
+async def _timed(body: AsyncIterator[Buffer], restart: Callable[[int | None], None]) -> AsyncIterator[Buffer]:
     """Gives the server a new deadline for each piece. The time in which the body makes its bytes does not count."""
     try:
-        restart(False)
+        restart(None)
         async for chunk in body:
             for at in range(0, len(chunk), PROGRESS_BYTES):
-                restart(True)
+                restart(1)
                 yield memoryview(chunk)[at : at + PROGRESS_BYTES]
-            restart(False)
+            restart(None)
     finally:
-        restart(True)
+        restart(1)
 
 
 def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from itertools import pairwise
 
 from dwd.runtime.abreast import abreast
+from dwd.s3client.core.features import is_probe
 from dwd.s3client.ports import RemoteBucket, RemoteObject
 
 PAGES_MAX = 3
@@ -15,11 +16,11 @@ ASKED_AT_ONCE = 16
 
 
 async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
-    """The next objects behind `after`; none: there are no more."""
+    """Returns the next objects behind `after`, or none at the end. The objects of probes are left out."""
     async with aclosing(bucket.pages(prefix=prefix, after=after)) as pages:
         async for page in pages:
-            if page:
-                return page
+            if objects := tuple(one for one in page if not is_probe(one.key)):
+                return objects
     return ()
 
 

@@ -140,7 +140,14 @@ class Sweep:
     async def _still_listed(self, keys: set[str]) -> set[str]:
         """Returns the keys that the source lists once more. Only the others were deleted."""
         page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
-        return keys & {one.key for one in page}
+        listed = keys & {one.key for one in page}
+
+        async def ask(key: str) -> None:  # the page may end earlier than it did before
+            if any(one.key == key for one in await first_page(self._source, prefix=key, after="")):
+                listed.add(key)
+
+        await abreast(keys - listed, ask, at_once=self._at_once)
+        return listed
 
     async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
         """What is to be copied, and what differs and is left."""

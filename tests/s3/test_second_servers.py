@@ -18,11 +18,11 @@ from dwd.s3client.core.places import Place
 from dwd.s3client.core.requests import Keys
 from dwd.s3client.credentials import FixedCredentials
 from dwd.s3client.ports import RemoteBucket
+from dwd.s3client.probe import MemoryFeatures
 from dwd.s3client.server import Server
 from dwd.transfer.finding import matches
 from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
 from tests.s3.second_servers import SERVERS, SecondServer
-from tests.twins.scripted_server import MemoryFeatures
 from tests.twins.two_sides import fill
 
 FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")

@@ -6,7 +6,6 @@ Source: AWS S3 API Reference, "Error responses", for the document that `error` m
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -15,10 +14,10 @@ from aiohttp import web
 
 from dwd.runtime.clock import SystemClock
 from dwd.s3client.bucket import HttpBucket
-from dwd.s3client.core.features import Features
 from dwd.s3client.core.places import Place
 from dwd.s3client.core.requests import Keys
 from dwd.s3client.credentials import Credentials, FixedCredentials
+from dwd.s3client.probe import MemoryFeatures
 from dwd.s3client.server import Server
 
 MODIFIED = "Wed, 28 Oct 2009 22:32:00 GMT"
@@ -53,20 +52,6 @@ def error(code: str, message: str = "told so", *, status: int = 400, more: str =
     return Scripted(
         status=status, body=text.encode(), headers={name.replace("_", "-"): v for name, v in headers.items()}
     )
-
-
-class MemoryFeatures:
-    """Implements `FeatureStore`."""
-
-    def __init__(self, features: Features | None = None) -> None:
-        self.lock = asyncio.Lock()
-        self._features = features
-
-    def load(self) -> Features | None:
-        return self._features
-
-    async def save(self, features: Features) -> None:
-        self._features = features
 
 
 class NoChance:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from enum import StrEnum
 
 from dwd.objects.values import Precondition
@@ -22,6 +23,13 @@ class Feature(StrEnum):
 Features = frozenset[Feature]
 ASSUMED: Features = frozenset(Feature)
 """A server that was not probed is taken to support everything, until it refuses."""
+PROBE_NAME = ".dwd-probe-"
+_PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
+
+
+def is_probe(key: str) -> bool:
+    """Returns whether an object was written by a probe, and so is nobody's data."""
+    return PROBE_NAME in key and _PROBE_KEY.search(key) is not None
 
 
 def needed_for(precondition: Precondition, features: Features) -> Feature | None:

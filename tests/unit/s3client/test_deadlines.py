@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,9 +16,10 @@ from dwd.s3client.bucket import HttpBucket
 from dwd.s3client.core.places import Place
 from dwd.s3client.core.requests import Keys
 from dwd.s3client.credentials import FixedCredentials
-from dwd.s3client.server import Server
+from dwd.s3client.server import PROGRESS_BYTES, Server
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
-from tests.twins.scripted_server import MODIFIED, NoChance, error
+from tests.twins.scripted_server import MODIFIED, NoChance, error, scripted
+from tests.unit.s3client.test_rude_servers import an_object
 
 LONG = 1 << 30
 HEAD = f"HTTP/1.1 %d X\r\nContent-Length: %d\r\nETag: {md5(b'')}\r\nLast-Modified: {MODIFIED}\r\n\r\n".encode()
@@ -91,3 +93,36 @@ async def test_error_is_understood_when_it_comes_byte_by_byte() -> None:
     body = error("NoSuchBucket").body
     async with trickling(HEAD % (404, len(body)), body, seconds=60) as bucket:
         assert await code_of(bucket.open("k"), NotFound) == "remote.no_such_bucket"
+
+
+async def skip(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    """Advances the event loop's clock, and lets the timers run that are due."""
+    loop = asyncio.get_running_loop()
+    before, due = loop.time, asyncio.Event()
+    loop.call_later(seconds, due.set)
+    monkeypatch.setattr(loop, "time", lambda: before() + seconds)
+    await due.wait()
+
+
+async def test_long_document_is_read_when_the_link_is_slow(monkeypatch: pytest.MonkeyPatch) -> None:
+    pieces = [b"", *[bytes(PROGRESS_BYTES)] * 3]
+
+    async def readany() -> bytes:
+        await skip(monkeypatch, 30)
+        return pieces.pop()
+
+    assert len(await dialogue._body(Mock(content=Mock(readany=readany)), LONG, 60)) == 3 * PROGRESS_BYTES
+
+
+async def test_call_waits_when_a_long_transfer_holds_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Slow(Given):
+        async def md5(self) -> bytes:
+            return bytes.fromhex(md5(self.data))
+
+        async def chunks(self) -> AsyncGenerator[bytes, None]:
+            await skip(monkeypatch, 100)
+            yield self.data
+
+    monkeypatch.setattr("dwd.s3client.server.CONNECTIONS_MAX", 1)
+    async with scripted([an_object(b"", etag=md5(b"x"))]) as (bucket, _):
+        assert await asyncio.gather(*(bucket.put(key, Slow(b"x")) for key in "ab")) == [md5(b"x")] * 2

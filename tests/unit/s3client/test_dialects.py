@@ -6,21 +6,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Busy, Conflict, DwError
-from dwd.dr.repository.targets import lock_files
-from dwd.dr.repository.targets.s3 import S3Target
+from dwd.base.errors import Conflict, DwError
 from dwd.objects.values import Precondition
-from dwd.runtime.clock import SystemClock
-from dwd.s3client.bucket import HttpBucket
-from dwd.s3client.core.places import Place
-from dwd.s3client.core.requests import Keys, content_md5
-from dwd.s3client.credentials import FixedCredentials
-from dwd.s3client.server import Server
+from dwd.s3client.core.requests import content_md5
+from dwd.s3client.probe import MemoryFeatures
 from dwd.transfer.copier import Copier
-from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
-from tests.twins.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.contract.remote_bucket_contract import Given, code_of, content, md5
 from tests.twins.manual_clock import ManualClock
-from tests.twins.scripted_server import MODIFIED, MemoryFeatures, NoChance, Scripted, error, scripted
+from tests.twins.scripted_server import MODIFIED, Scripted, error, scripted
 from tests.twins.two_sides import TwoSides, put_in_parts
 from tests.unit.s3client.test_rude_servers import an_object
 
@@ -80,18 +73,25 @@ async def test_probe_is_kept_only_when_its_answers_were_understood() -> None:
     assert (len(seen), seen[-1].method) == (len(answers), "DELETE")
 
 
-async def test_lock_file_keeps_others_out_until_it_is_stale(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The server is dwd's own gateway, which is sent no conditions."""
-    clock, keys = SystemClock(), FixedCredentials(Keys(access_key=ACCESS_KEY, secret_key=SECRET_KEY))
-    async with gateway() as running, Server(clock=clock, rng=NoChance()) as server:
-        await running.objects.create_bucket(ALICE, "bkt", deadline=clock.monotonic() + 10)
-        place = Place(endpoint=f"http://127.0.0.1:{running.port}")
-        bucket = HttpBucket(server, keys, place, "bkt", MemoryFeatures(frozenset()))
-        target = S3Target(bucket, "")
-        with monkeypatch.context() as dying:
-            dying.setattr(bucket, "find", AsyncMock(side_effect=TimeoutError))
-            assert await code_of(target.put("a", [b"0"]), DwError) == "repository.timeout"
-        assert await code_of(target.put("a", [b"1"]), Busy) == "repository.file_locked"
-        monkeypatch.setattr(lock_files, "STALE_SECONDS", -1)
-        assert [await target.put("a", [data]) for data in (b"2", b"3")] == [True, False]
-        assert (await target.get("a"), await listed(bucket)) == (b"2", ["a"])
+async def test_write_is_checked_first_when_the_key_may_not_probe() -> None:
+    """Source: an AWS policy for the resource `bkt/logs-*` denies all other keys."""
+    denied, store = error("AccessDenied", status=403), MemoryFeatures()
+    async with scripted([denied, denied, an_object(b"old"), STORED, an_object(b"new")], store=store) as (bucket, seen):
+        await bucket.put("logs-1", Given(b"new"), precondition=IF_OLD)
+        assert "if-match" in seen[-1].headers
+        assert await code_of(bucket.put("logs-1", Given(b"new"), precondition=IF_OLD), Conflict) == "remote.changed"
+    assert (len(seen), store.load()) == (5, None)
+
+
+async def test_probe_fails_when_the_key_loses_its_rights_meanwhile() -> None:
+    async with scripted([STORED, error("AccessDenied", status=403)], store=MemoryFeatures()) as (bucket, _):
+        assert await code_of(bucket.features(""), DwError) == "remote.denied"
+
+
+@pytest.mark.parametrize(("status", "deleted"), [(204, ["a", "b", "c"]), (403, ["a", ""])])
+async def test_probe_deletes_its_versions_or_hides_them(status: int, deleted: list[str]) -> None:
+    """Source: AWS DeleteObject, which only adds a delete marker unless it is given a version."""
+    stored = [Scripted(headers={"x-amz-version-id": version}) for version in "abc"]
+    async with scripted([*stored, Scripted(status=status)], store=MemoryFeatures()) as (bucket, seen):
+        await bucket.features("")
+    assert [one.target.partition("versionId=")[2] for one in seen if one.method == "DELETE"] == deleted

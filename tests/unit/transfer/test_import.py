@@ -349,3 +349,20 @@ async def test_import_fails_when_the_target_confirms_what_it_did_not_store(sides
     sides.near.put = AsyncMock(return_value=md5(b"1"))  # type: ignore[method-assign]
     with pytest.raises(Conflict, match="'k': the target accepted it, but does not hold it"):
         await carry_out(ImportKind(sides), ARGUMENTS)
+
+
+async def test_key_does_not_count_as_deleted_when_a_page_ends_earlier(sides: TwoSides) -> None:
+    await fill(sides.far, {"a": b"1", "k": b"2"})
+    sides.far.failures["k"] = [DwError("remote.no_such_key", "no such key")]
+    whole = sides.far.pages
+
+    async def pages(*, prefix="", after=""):
+        short = bool(sides.far.reads)
+        sides.far.reads.clear()
+        async for page in whole(prefix=prefix, after=after):
+            for part in (page[:1], page[1:]) if short else (page,):
+                yield part
+
+    sides.far.pages = pages  # type: ignore[method-assign]
+    with pytest.raises(Conflict, match="'k': it is listed"):
+        await carry_out(ImportKind(sides), ARGUMENTS)

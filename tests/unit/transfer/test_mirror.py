@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from unittest.mock import AsyncMock
 
 import pytest
 from structlog.testing import capture_logs
@@ -153,3 +154,18 @@ async def test_wrong_arguments_are_refused(sides: TwoSides, wrong: dict[str, str
 def test_cursor_comes_back() -> None:
     following = Following(began_ms=1, in_step_ms=2, next_ms=3)
     assert decode_following(encode_following(following)) == following
+
+
+async def test_objects_of_probes_are_neither_copied_nor_deleted(sides: TwoSides) -> None:
+    running = {f"a/.dwd-probe-{'1' * 16}": b"x"}
+    await fill(sides.far, {f".dwd-probe-{'0' * 16}": b"x", ".dwd-probe-notes": b"1"})
+    await fill(sides.near, running | {"surplus": b"2"})
+    await follow(sides, 1, AsyncMock(), delete="yes")
+    assert await held(sides.near) == running | {".dwd-probe-notes": b"1"}
+
+
+async def test_source_counts_as_empty_when_only_a_probe_is_there(sides: TwoSides) -> None:
+    await fill(sides.far, {f".dwd-probe-{'0' * 16}": b"x"})
+    await fill(sides.near, {"a": b"1"})
+    with pytest.raises(Unavailable, match="empty_source"):
+        await follow(sides, 1, AsyncMock(), delete="yes")
