@@ -19,6 +19,7 @@ from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.s3client.bucket import HttpBucket
 from dwd.s3client.core.places import AWS_REGION, Place, check_endpoint
 from dwd.s3client.credentials import HostCredentials, host_keys
+from dwd.s3client.probe import MemoryFeatures
 from dwd.s3client.server import Server
 
 
@@ -35,7 +36,7 @@ async def open_target(location: str) -> AsyncIterator[Target]:
     profile, place, authority = await asyncio.to_thread(of_this_host)
     clock = SystemClock()
     async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
-        yield S3Target(HttpBucket(server, HostCredentials(clock, profile), place, bucket), prefix)
+        yield S3Target(HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures()), prefix)
 
 
 def of_this_host() -> tuple[str, Place, ssl.SSLContext | None]:

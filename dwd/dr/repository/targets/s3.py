@@ -13,7 +13,7 @@ from contextlib import aclosing, asynccontextmanager
 from dwd.base.errors import Conflict, DwError, NoSpace, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.dr.repository.core.damage import missing
-from dwd.dr.repository.targets.lock_files import STALE_SECONDS, locked
+from dwd.dr.repository.targets.lock_files import STALE_SECONDS, LockedWrite
 from dwd.dr.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.values import Precondition
@@ -26,6 +26,8 @@ CALL_SECONDS = STALE_SECONDS - 300.0
 """A writer gives up well before others ignore its lock file."""
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
+_NUMBERED = ("config/", "manifests/")
+"""Here writers compete for the next name with different contents."""
 _IF_ABSENT = Precondition(if_none_match=("*",))
 
 
@@ -47,8 +49,8 @@ class S3Target:
         async with self._asking(path) as key:
             try:
                 if not await bucket.insist(lambda: put_atomically(key)):
-                    async with locked(bucket, f"{scratch}lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"):
-                        _ = await bucket.insist(lambda: bucket.put(key, body, precondition=_IF_ABSENT))
+                    lock = f"{scratch}lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"
+                    return await LockedWrite(bucket, lock, expires=not path.startswith(_NUMBERED)).create(key, body)
             except Conflict as error:
                 if error.code != "remote.changed":
                     raise
