@@ -1,7 +1,7 @@
 """Which operation a request asks for: method, level (service, bucket, object) and sub-resource.
 
 Invariants: a sub-resource that is not offered is refused (s3.not_implemented), whatever stands beside it. Other
-parameters are ignored, as AWS does.
+parameters are ignored, as AWS does, unless a plain PUT or DELETE has one that looks like a sub-resource.
 Hazard: a sub-resource that is missing here is taken for the plain operation. A test compares them with botocore's.
 """
 
@@ -11,6 +11,7 @@ from enum import Enum
 
 from dwd.base.errors import InvalidArgument
 from dwd.gateway.core.head import RequestHead
+from dwd.gateway.core.misspellings import misspelt_subresource
 
 
 class Operation(Enum):
@@ -137,20 +138,20 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
         "versions",
     }
 )
-_EXTENSIONS = frozenset(
+_OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
+"""Writes of other vendors. An append that is taken for a PUT would replace the object."""
+_BUCKET_EXTENSIONS = frozenset(
     {
-        "append",
         "events",
         "mdsearch",
         "replication-check",
         "replication-metrics",
         "replication-reset",
         "replication-reset-status",
-        "symlink",
         "usage",
     }
 )
-"""Sub-resources of other vendors. An append that is taken for a PUT would replace the object."""
+"""Sub-resources of other vendors."""
 
 _SERVICE = {("GET", ""): Operation.LIST_BUCKETS}
 _BUCKET = {
@@ -254,13 +255,21 @@ def sub_resource(head: RequestHead) -> str:
                 return name
             if found != "uploadId":
                 found = name
-        elif name in _EXTENSIONS and not (head.key and head.method in {"GET", "HEAD"}):
+        elif _is_extension(head, name):
             return name
         elif name == "versionId" and not value:
             raise InvalidArgument(
                 "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
             )
+    if not found and head.method in {"PUT", "DELETE"}:
+        return misspelt_subresource(head)
     return found
+
+
+def _is_extension(head: RequestHead, name: str) -> bool:
+    if head.key:
+        return name in _OBJECT_EXTENSIONS and head.method not in {"GET", "HEAD"}
+    return name in _BUCKET_EXTENSIONS
 
 
 def _refusal(head: RequestHead, table: dict[tuple[str, str], Operation], resource: str) -> InvalidArgument:

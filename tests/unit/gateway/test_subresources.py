@@ -12,8 +12,21 @@ from tests.unit.gateway.test_reading_requests import code_of
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "DELETE"])
 def test_unknown_parameters_change_no_operation(method: str) -> None:
-    for path in ("/b", "/b/k"):
-        assert route(parse_head(method, f"{path}?1421925028&v=&download", {})) is route(parse_head(method, path, {}))
+    for path, query in (("/b", "1421925028&v=1"), ("/b/k", "1421925028&v=&download&usage=avatar&ACL=private")):
+        assert route(parse_head(method, f"{path}?{query}", {})) is route(parse_head(method, path, {}))
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        *("/b?newSetting", "/b/k?Tagging", "/b/k?taging", "/b/k?tags", "/b/k?legalHold=", "/b/k?retnetion"),
+        *("/b/k?acls", "/b/k?versionid=1&partnumber=1", "/b/k?upload_id=u&part_number=1"),
+    ],
+)
+def test_misspelt_subresource_neither_replaces_nor_deletes(target: str) -> None:
+    for method in ("PUT", "DELETE"):
+        assert code_of(route, parse_head(method, target, {})) == "s3.not_implemented"
+    assert route(parse_head("GET", target, {})).value in {"ListObjects", "GetObject"}
 
 
 def test_every_subresource_of_the_model_is_known() -> None:
