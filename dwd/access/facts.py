@@ -120,6 +120,12 @@ def _age(signed_at: str, unix_ms: int) -> str:
     return "" if seconds is None else str(unix_ms - int(seconds * 1_000))
 
 
+def _copy_source(header: str) -> str:
+    """Leaves out what follows the version. The copy ignores that, so it must not help to match a pattern."""
+    path, mark, version = header.partition("?versionId=")
+    return unquote_plus(path + mark + version.partition("&")[0]).removeprefix("/")
+
+
 def _one(value: str) -> tuple[str, ...]:
     return (value,) if value else ()
 
@@ -151,6 +157,6 @@ _OF_REQUEST: dict[str, Callable[[RequestFacts], str]] = {
     "s3:signatureage": lambda one: _age(one.signed_at, one.unix_ms),
     "s3:signatureversion": lambda one: one.signature_version,
     "s3:tlsversion": lambda one: one.tls_version,
-    "s3:x-amz-copy-source": lambda one: unquote_plus(one.headers.get("x-amz-copy-source", "")).removeprefix("/"),
+    "s3:x-amz-copy-source": lambda one: _copy_source(one.headers.get("x-amz-copy-source", "")),
 }
 """Other keys of S3 are headers or parameters of their own name; what no request here can have is absent."""

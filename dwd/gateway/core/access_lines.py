@@ -20,7 +20,7 @@ from dwd.s3protocol.xml_write import document, element
 KIND = "logging"
 """The bucket's document that says where its log goes."""
 _NOTHING = "-"
-_SECRET = re.compile(r"\b(Signature|X-Amz-Security-Token|customer-key)=[^&\s]*", re.IGNORECASE)
+_SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
 """Of presigned URLs, in both versions."""
 _SIGNATURES = {ALGORITHM: "SigV4", "AWS": "SigV2"}
 _AUTH_TYPES = {"REST-HEADER": "AuthHeader", "REST-QUERY-STRING": "QueryString"}

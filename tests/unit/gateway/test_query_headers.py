@@ -69,3 +69,14 @@ async def test_digests_hold_unless_they_are_the_placeholder_of_the_javascript_sd
 
 def test_customer_key_stays_out_of_access_logs() -> None:
     assert "hidden" not in _quoted("PUT /b/k?X-Amz-Server-Side-Encryption-Customer-Key=hidden HTTP/1.1")
+    assert "hidden" not in _quoted("PUT /b/k?x-amz-server-side-encryption-customer%2Dkey=hidden HTTP/1.1")
+
+
+async def test_policy_sees_nothing_of_a_copy_source_that_the_copy_ignores(door: Door) -> None:
+    await door.alice("PUT", "/bkt")
+    for key in ("a.png", "secret"):
+        await door.alice("PUT", f"/bkt/{key}")
+    others = {"StringNotLike": {"s3:x-amz-copy-source": "bkt/*.png"}}
+    await door.allow("bkt", "Deny", Action="s3:PutObject", Condition=others)
+    for source, status in (("bkt/a.png", 200), ("bkt/secret?versionId=null&.png", 403)):
+        assert (await door.alice("PUT", "/bkt/k", headers={"x-amz-copy-source": source})).status == status
