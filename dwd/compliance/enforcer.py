@@ -40,7 +40,12 @@ _PRESENCE = "Admin/StatObject"
 """With it a runbook sees that a restore has worked."""
 _BEYOND_ITS_KEY = "Admin/ListNeighbours"
 _UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
-_DIGESTS = ("content-md5", "content-digest", "x-amz-trailer", "x-amz-checksum-crc", "x-amz-checksum-sha")
+_DIGESTS = (
+    "content-md5",
+    "content-digest",
+    "x-amz-trailer",
+    *(f"x-amz-checksum-{family}" for family in ("crc", "md5", "sha", "xxhash")),
+)
 _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
 
 _REFUSED = counter(

@@ -6,13 +6,14 @@ import asyncio
 import base64
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
+from dataclasses import replace
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.objects.context import Context, upgrade_under_way
 from dwd.objects.core.checksums import NEWER_KINDS, NEWER_KINDS_VERSION
 from dwd.objects.core.hashers import new_hasher
 from dwd.objects.upload_port import Body
-from dwd.objects.values import Checksum, ChecksumKind
+from dwd.objects.values import Checksum, ChecksumKind, Claim, CompletedPart
 from dwd.runtime.files import Buffer
 
 
@@ -26,6 +27,17 @@ def with_checksum(context: Context, body: Body, kind: ChecksumKind | None) -> Bo
 def storable(context: Context, checksum: Checksum | None) -> Checksum | None:
     """Returns None for an algorithm that some node may not know. Release 1.1 accepts such writes, so they go on."""
     return checksum if checksum is not None and _is_known(context, checksum.kind) else None
+
+
+def without_unstorable(
+    context: Context, parts: tuple[CompletedPart, ...], claim: Claim
+) -> tuple[tuple[CompletedPart, ...], Claim]:
+    """Removes from a completion the checksums that its parts could not keep. Release 1.1 ignores them too."""
+    unknown = {kind for kind in NEWER_KINDS if not _is_known(context, kind)}
+    if not unknown:
+        return parts, claim
+    kept = (replace(one, checksum=None) if one.checksum and one.checksum.kind in unknown else one for one in parts)
+    return tuple(kept), replace(claim, checksum=storable(context, claim.checksum))
 
 
 def require_storable(context: Context, kind: ChecksumKind | None) -> None:

@@ -19,7 +19,7 @@ from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.meta.core.shard.upload_queries import FindCompleted, GetUpload, ListParts
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
 from dwd.objects.authorisation import bucket_for, visit
-from dwd.objects.checksumming import require_storable, storable, with_checksum
+from dwd.objects.checksumming import require_storable, storable, with_checksum, without_unstorable
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
 from dwd.objects.context import Context, lock_for, propose
@@ -131,9 +131,7 @@ async def put_part(
     """
     row, begun = await upload_for_part(context, caller, bucket, key, upload_id, number, deadline=deadline)
     unsealer = Unsealer(context.keys, row, key, begun.sealing, b"" if encryption is None else encryption.customer_key)
-    sealed_as = object_encryption(begun.sealing)
-    if encryption is not None and replace(encryption, customer_key=b"") != sealed_as:
-        raise InvalidArgument("objects.part_encryption", "a part is encrypted as its upload is, and in no other way")
+    sealed_as = _part_encryption(begun, encryption)
     await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
     salt = new_stream_salt() if begun.sealing else b""
     said = decode_headers(begun.headers)
@@ -173,7 +171,16 @@ async def put_part(
         modified_unix_ms=stamp_ms(receipt.stamp),
         checksum=checksum,
         encryption=sealed_as,
+        kms=said.kms,
     )
+
+
+def _part_encryption(upload: UploadRow, wanted: Encryption | None) -> Encryption:
+    """Returns the upload's encryption. Raises InvalidArgument if the part asks for another."""
+    sealed_as = object_encryption(upload.sealing)
+    if wanted is not None and replace(wanted, customer_key=b"") != sealed_as:
+        raise InvalidArgument("objects.part_encryption", "a part is encrypted as its upload is, and in no other way")
+    return sealed_as
 
 
 async def upload_for_part(
@@ -214,11 +221,10 @@ async def complete_upload(
     upload = upload_info(begun)
     if claim.customer_key or upload.checksum_kind is not None:  # as S3 has it: checksums want the key once more
         check_customer_key(context.keys, row, key, begun.sealing, claim.customer_key)
+    parts, claim = without_unstorable(context, parts, claim)
     made = await in_turns(complete(upload, parts, stored, claim))
-    if (judge := await judge_for(context, row, deadline=deadline)) is not None:
-        await judge_upload(context, judge, row, begun, made.size, made.chosen[0].number, deadline=deadline)
     chosen = [stored[one.number] for one in made.chosen]
-    await screen_edges(context, row, begun, chosen, claim.customer_key, deadline=deadline)
+    await _check_content(context, row, begun, chosen, claim.customer_key, deadline=deadline)
     condition, headers = shard_precondition(precondition), decode_headers(begun.headers)
     receipt = await propose(
         context,
@@ -250,6 +256,16 @@ async def complete_upload(
         encryption=upload.encryption,
         version=version_name(receipt.count),
     )
+
+
+async def _check_content(
+    context: Context, row: BucketRow, upload: UploadRow, parts: list[PartRow], customer_key: bytes, *, deadline: float
+) -> None:
+    """Applies the bucket's rules and screening to the object that the parts would make."""
+    if (judge := await judge_for(context, row, deadline=deadline)) is not None:
+        size = sum(part.size for part in parts)
+        await judge_upload(context, judge, row, upload, size, parts[0].number, deadline=deadline)
+    await screen_edges(context, row, upload, parts, customer_key, deadline=deadline)
 
 
 async def _completed_before(

@@ -248,6 +248,7 @@ class PartInfo:
     checksum: Checksum | None
     encryption: Encryption = NOT_ENCRYPTED
     """Of the upload; left at its default in listings."""
+    kms: KmsOptions | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

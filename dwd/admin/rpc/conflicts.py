@@ -24,6 +24,7 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.shared.conflict_commands import ConflictRecord, ConflictsPage
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.context import converted, fresh_bucket
+from dwd.objects.core.checksums import unwrapped
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
 from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2_grpc
@@ -195,7 +196,7 @@ class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
 def _side(register: Register | None, row: ObjectRow | None, charter: Charter) -> pb.ConflictSide:
     side = pb.ConflictSide(deleted=True)
     if row is not None:
-        side = pb.ConflictSide(size=row.size, etag=row.etag, checksum=row.checksum, metadata=_metadata(row))
+        side = pb.ConflictSide(size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_metadata(row))
     if register is not None:
         side.region, side.written_unix_ms = writer_of(register, charter).name, stamp_ms(origin_of(register))
     return side

@@ -13,6 +13,7 @@ import re
 from dataclasses import dataclass
 from email.message import Message
 from email.utils import collapse_rfc2231_value
+from urllib.parse import quote
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
@@ -24,7 +25,8 @@ BOUNDARY_CHARACTERS_MAX = 70
 SEMICOLONS_MAX = 32
 """In one header. The time that the standard library takes to split it grows with their square."""
 FILE = "file"
-_FILENAME = "${filename}"
+FILENAME = "${filename}"
+_URL_FIELDS = ("redirect", "success_action_redirect", "x-amz-tagging")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,6 +35,8 @@ class Form:
 
     fields: dict[str, str]
     """${filename} is expanded in them, so that a policy judges what will be stored."""
+    unexpanded: dict[str, str]
+    """The fields as they were sent."""
     content_type: str
     """Of the file's part; empty where it has none."""
 
@@ -111,6 +115,7 @@ class FormReader:
                 filename = _parameter(head, "content-disposition", "filename").strip()
                 self.form = Form(
                     fields=_expanded(self._fields, re.split(r"[/\\]", filename)[-1]),
+                    unexpanded=self._fields,
                     content_type=head.get("content-type", ""),
                 )
                 return
@@ -155,12 +160,10 @@ class FormReader:
 
 def _expanded(fields: dict[str, str], filename: str) -> dict[str, str]:
     """Puts the file's name into the fields. Raises InvalidArgument s3.form_too_large."""
-    if sum(value.count(_FILENAME) for value in fields.values()) * len(filename) > FIELDS_BYTES_MAX:
+    if sum(value.count(FILENAME) for value in fields.values()) * len(filename) > FIELDS_BYTES_MAX:
         raise _too_large()
-    return {
-        name: value.replace(_FILENAME, escape(filename) if name == "tagging" else filename)
-        for name, value in fields.items()
-    }
+    escaped = {"tagging": escape(filename), **dict.fromkeys(_URL_FIELDS, quote(filename, errors="replace"))}
+    return {name: value.replace(FILENAME, escaped.get(name, filename)) for name, value in fields.items()}
 
 
 def _too_large() -> InvalidArgument:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unauthenticated
+from dwd.gateway.core.forms import FILENAME, Form
 from dwd.s3protocol.dates import parse_iso_date
 from dwd.s3protocol.signing import ALGORITHM, signature, signing_key
 
@@ -73,7 +74,7 @@ def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
         )
 
 
-def judge_policy(encoded: str, fields: Mapping[str, str], *, bucket: str, key: str, now_ms: int) -> SizeRange | None:
+def judge_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeRange | None:
     """What the policy says of the file's length. Raises InvalidArgument s3.invalid_policy for what is no policy,
     PermissionDenied s3.policy_refuses for a form that it does not allow.
     """
@@ -85,7 +86,7 @@ def judge_policy(encoded: str, fields: Mapping[str, str], *, bucket: str, key: s
         raise _invalid("an expiration and a list of conditions are wanted")
     if until <= now_ms:
         raise _refused("Policy expired.")
-    values = {**fields, "bucket": bucket, "key": key}
+    values = {**form.fields, "bucket": bucket}
     named: set[str] = set()
     sizes: SizeRange | None = None
     for condition in conditions:
@@ -94,7 +95,9 @@ def judge_policy(encoded: str, fields: Mapping[str, str], *, bucket: str, key: s
             continue
         operator, name, wanted = _condition(condition)
         named.add(name)
-        value = values.get(name, "")
+        # The JavaScript SDK signs each field as it is sent, with the variable in it.
+        is_template = FILENAME in wanted and name not in {"bucket", "key"}
+        value = (form.unexpanded if is_template else values).get(name, "")
         if not (value.startswith(wanted) if operator == "starts-with" else value == wanted):
             raise _refused(f'Policy Condition failed: ["{operator}", "${name}", "{wanted[:128]}"]')
     extra = {name for name in values if name not in named | EXEMPT and not name.startswith("x-ignore-")}

@@ -60,7 +60,7 @@ async def handle(exchange: Exchange) -> Reply:
     caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller, request)
     if "policy" in form.fields:
         now_ms = exchange.clock.unix_ms()
-        file.allowed = judge_policy(form.fields["policy"], form.fields, bucket=head.bucket, key=form.key, now_ms=now_ms)
+        file.allowed = judge_policy(form.fields["policy"], form, bucket=head.bucket, now_ms=now_ms)
     await exchange.seam.admit(request)
     headers = await _headers(form)
     check_offered(headers)
@@ -107,7 +107,7 @@ def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
         "ETag": f'"{info.etag}"',
         "Location": exchange.url_of(info.key),
         **(checksum_headers(info.checksum) if info.checksum is not None else {}),
-        **encryption_headers(info.encryption, exchange.head.headers),
+        **encryption_headers(info.encryption, form.fields, info.headers.kms),
         **written_headers(info.version),
     }
     target = form.fields.get("success_action_redirect") or form.fields.get("redirect", "")

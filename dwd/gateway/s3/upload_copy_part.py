@@ -32,6 +32,6 @@ async def handle(exchange: Exchange) -> Reply:
         )
     return xml_reply(
         copy_result("CopyPartResult", part.etag, part.modified_unix_ms, part.checksum),
-        encryption_headers(part.encryption, head.headers),
+        encryption_headers(part.encryption, head.headers, part.kms),
         touched=[Touched(operation="REST.COPY.PART_GET", bucket=source.bucket, key=source.key, version=source.version)],
     )

@@ -24,7 +24,7 @@ async def handle(exchange: Exchange) -> Reply:
         deadline=exchange.deadline(body.bytes_max),
     )
     exchange.request.size, exchange.request.sample = part.size, body.sample
-    headers = {"ETag": f'"{part.etag}"', **encryption_headers(part.encryption, head.headers)}
+    headers = {"ETag": f'"{part.etag}"', **encryption_headers(part.encryption, head.headers, part.kms)}
     if part.checksum is not None:
         headers[HEADER_OF[part.checksum.kind]] = part.checksum.value
     return Reply(headers=headers)

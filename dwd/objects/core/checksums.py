@@ -44,13 +44,17 @@ def checksum_text(checksum: Checksum | None) -> str:
     return f"SHA256:{text}-1" if checksum.kind in NEWER_KINDS else text
 
 
+def unwrapped(text: str) -> str:
+    """Returns a stored checksum as "KIND:base64", which is how users see it."""
+    inner = text.partition(":")[2]
+    return inner.removesuffix("-1") if ":" in inner else text
+
+
 def parse_checksum(text: str) -> Checksum | None:
     """Invert `checksum_text`."""
     if not text:
         return None
-    kind, _, value = text.partition(":")
-    if ":" in value:
-        kind, _, value = value.removesuffix("-1").partition(":")
+    kind, _, value = unwrapped(text).partition(":")
     return Checksum(kind=ChecksumKind(kind), value=value, composite="-" in value)
 
 

@@ -116,7 +116,12 @@ def _read_form(garbler: Garbler) -> None:
         if claim is not None:
             verify_form(claim, said["policy"], secret="secret")
     with suppress(DwError):
-        judge_policy(said.get("policy", ""), said, bucket="bkt", key="dir/a.txt", now_ms=0)
+        judge_policy(
+            said.get("policy", ""),
+            Form(fields={**said, "key": "dir/a.txt"}, unexpanded=said, content_type=""),
+            bucket="bkt",
+            now_ms=0,
+        )
 
 
 def _taken_apart(pieces: list[bytes]) -> tuple[Form | None, bytes, bool] | None:

@@ -59,7 +59,13 @@ async def test_write_needs_encryption_and_a_checksum_and_no_bucket_opts_out(clin
     await clinic.enable(Scope(framework=Framework.SOC2, bucket="phi"))
     unsigned = {"x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
     assert await clinic.refused(by_jane(Effect.WRITE, action="PutObject", headers=unsigned)) == CheckId.VALIDATION
-    for said in ({"content-md5": "x"}, {"x-amz-trailer": "x-amz-checksum-crc32"}, {"x-amz-content-sha256": "ab"}):
+    for said in (
+        {"content-md5": "x"},
+        {"x-amz-checksum-md5": "x"},
+        {"x-amz-checksum-xxhash3": "x"},
+        {"x-amz-trailer": "x-amz-checksum-crc32"},
+        {"x-amz-content-sha256": "ab"},
+    ):
         assert not await clinic.refused(by_jane(Effect.WRITE, action="PutObject", headers=unsigned | said))
 
 

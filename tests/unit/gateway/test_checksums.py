@@ -10,7 +10,7 @@ import pytest
 
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects import checksumming
-from dwd.objects.core.checksums import checksum_text, parse_checksum
+from dwd.objects.core.checksums import checksum_text, parse_checksum, unwrapped
 from dwd.objects.values import Checksum, ChecksumKind
 from dwd.s3protocol.checksums import HEADER_OF
 from tests.twins.gateway import Answer, Gateway, gateway
@@ -37,10 +37,13 @@ async def stored(s3: Gateway, kind: ChecksumKind) -> str | None:
     return (await s3.call("HEAD", "/bkt/k", b"", {"x-amz-checksum-mode": "ENABLED"})).headers.get(HEADER_OF[kind])
 
 
-async def upload(s3: Gateway, create: dict[str, str], part: dict[str, str], complete: dict[str, str]) -> Answer:
+async def upload(
+    s3: Gateway, create: dict[str, str], part: dict[str, str], complete: dict[str, str], more: str = ""
+) -> Answer:
     target = "/bkt/k?uploadId=" + text(await s3.call("POST", "/bkt/k?uploads", b"", create), "UploadId")
     sent = await s3.call("PUT", f"{target}&partNumber=1", b"" if SOURCE in part else DATA, part)
-    listed = f"<Part><PartNumber>1</PartNumber><ETag>{sent.headers.get('etag') or text(sent, 'ETag')}</ETag></Part>"
+    etag = sent.headers.get("etag") or text(sent, "ETag")
+    listed = f"<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag>{more}</Part>"
     document = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"
     return await s3.call("POST", target, document.encode(), complete)
 
@@ -54,6 +57,7 @@ def test_newer_algorithm_is_stored_in_a_form_that_release_1_1_parses(value: str)
     kept = Checksum(kind=ChecksumKind.MD5, value=value, composite="-" in value)
     assert checksum_text(kept) == f"SHA256:MD5:{value}-1"
     assert parse_checksum(checksum_text(kept)) == kept
+    assert unwrapped(checksum_text(kept)) == f"MD5:{value}"
 
 
 async def test_objects_and_copies_have_checksums_of_every_algorithm(s3: Gateway) -> None:
@@ -94,6 +98,9 @@ async def test_newer_algorithm_is_not_stored_before_its_version(s3: Gateway, mon
     assert await stored(s3, ChecksumKind.MD5) is None
     assert (await s3.call("POST", "/bkt/k?uploads", b"", {ALGORITHM: "MD5"})).status == 503
     assert (await s3.call("PUT", "/bkt/k", b"", {ALGORITHM: "MD5", SOURCE: "bkt/source"})).status == 503
+    header, value = HEADER_OF[ChecksumKind.MD5], checksum(ChecksumKind.MD5, DATA).value
+    claim, listed = {header: composite_of(ChecksumKind.MD5)}, f"<ChecksumMD5>{value}</ChecksumMD5>"
+    assert (await upload(s3, {}, {header: value}, claim, listed)).status == 200
 
 
 async def test_checksum_trailer_is_refused_when_it_was_not_announced(s3: Gateway) -> None:

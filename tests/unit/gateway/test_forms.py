@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hmac
 import json
 from typing import Any
 
@@ -11,10 +12,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.gateway.core.forms import FIELDS_BYTES_MAX, FormReader, boundary_of
+from dwd.gateway.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_of
 from dwd.gateway.core.post_policy import SizeRange, judge_policy, read_form_claim
+from tests.twins.gateway import ACCESS_KEY, SECRET_KEY, gateway
 
 NOW_MS = 1_700_000_000_000
+FORM_TYPE = {"content-type": "multipart/form-data; boundary=XyZ"}
 
 
 def form(fields: dict[str, str], content: bytes, *, filename: str = "a.txt", boundary: str = "XyZ") -> bytes:
@@ -92,10 +95,38 @@ def policy(*conditions: Any, expiration: str = "2100-01-01T00:00:00Z", **more: A
 
 
 def judged(encoded: str, **fields: str) -> SizeRange | None:
-    return judge_policy(encoded, fields, bucket="bkt", key="dir/k", now_ms=NOW_MS)
+    fields["key"] = "dir/k"
+    return judge_policy(encoded, Form(fields=fields, unexpanded=fields, content_type=""), bucket="bkt", now_ms=NOW_MS)
 
 
 BASE = ({"BUCKET": "bkt"}, ["starts-with", "$Key", "dir/"])
+
+
+async def test_policy_may_name_the_filename_variable_except_in_the_key() -> None:
+    name = "${filename}"
+    fields = {"key": f"dir/{name}", "x-amz-tagging": f"n={name}", "redirect": f"http://a.test/?f={name}"}
+    exact = [{one: fields[one]} for one in ("x-amz-tagging", "redirect")]
+    async with gateway() as s3:
+        await s3.call("PUT", "/bkt")
+        for condition, status in (
+            ({"key": fields["key"]}, 403),
+            ({"x-amz-tagging": f"m={name}"}, 403),
+            (["starts-with", "$x-amz-tagging", "n=$"], 403),
+            (["starts-with", "$x-amz-tagging", "n=a"], 303),
+        ):
+            encoded = policy(*BASE, *exact, condition)
+            mac = base64.b64encode(hmac.digest(SECRET_KEY.encode(), encoded.encode(), "sha1")).decode()
+            signed = {**fields, "policy": encoded, "signature": mac, "AWSAccessKeyId": ACCESS_KEY}
+            answer = await s3.call("POST", "/bkt", form(signed, b"x", filename="a+b"), FORM_TYPE)
+            assert answer.status == status
+        assert answer.headers["location"].startswith("http://a.test/?f=a%2Bb&bucket=")
+
+
+def test_filename_adds_no_tag_and_no_parameter() -> None:
+    names, reader = ("x-amz-tagging", "success_action_redirect"), FormReader(b"XyZ")
+    reader.feed(form(dict.fromkeys(names, "n=${filename}"), b"x", filename="a&b=c#"))
+    assert reader.form is not None
+    assert reader.form.fields == dict.fromkeys(names, "n=a%26b%3Dc%23")
 
 
 def test_policy_allows_what_it_names() -> None:

@@ -18,6 +18,7 @@ from tests.twins.object_node import ObjectNode
 from tests.twins.regions import BUCKET, USER, federation
 from tests.unit.gateway.test_access import Door, door, text
 from tests.unit.gateway.test_encryption import MINE, SSE, named
+from tests.unit.gateway.test_forms import FORM_TYPE, form
 
 __all__ = ["door"]
 CONTEXT, BUCKET_KEY = f"{SSE}-context", f"{SSE}-bucket-key-enabled"
@@ -53,6 +54,20 @@ async def test_object_takes_its_options_from_the_request_or_else_the_bucket(door
             assert (answer.status, answer.headers.get(CONTEXT), answer.headers.get(BUCKET_KEY)) == (200, *kept)
     for said in ({CONTEXT: "W10="}, {CONTEXT: "!"}, {CONTEXT: "e30=", SSE: "AES256"}, {BUCKET_KEY: "yes"}):
         assert text(await door.alice("PUT", "/bkt/e", headers=said), "Code") == "InvalidArgument"
+
+
+async def test_answers_to_parts_and_forms_repeat_the_encryption(door: Door) -> None:
+    await add_key(door.node)
+    await configure(door, KMS)
+    posted = await door.alice("POST", "/bkt", form({"key": "a", CONTEXT: "e30="}, b"x"), FORM_TYPE)
+    assert (posted.headers.get(CONTEXT), posted.headers.get(BUCKET_KEY)) == ("e30=", "true")
+    upload = text(await door.alice("POST", "/bkt/k?uploads"), "UploadId")
+    for said in ({}, {"x-amz-copy-source": "bkt/a"}):
+        part = await door.alice("PUT", f"/bkt/k?uploadId={upload}&partNumber=1", headers=said)
+        assert part.headers.get(BUCKET_KEY) == "true"
+    async with gateway(GatewayOptions(port=0, customer_keys_over_http=True), door.node.service) as secure:
+        posted = await secure.call("POST", "/bkt", form({"key": "a", **MINE}, b"x"), FORM_TYPE)
+    assert posted.headers.get(f"{SSE}-customer-key-md5") in MINE.values()
 
 
 async def test_customer_keys_are_refused_while_the_bucket_blocks_them(door: Door) -> None:

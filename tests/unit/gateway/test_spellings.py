@@ -88,6 +88,9 @@ def test_document_is_refused_when_comments_hide_a_doctype_or_a_long_text() -> No
         DELETE.replace("<Quiet>", "<!DOCTYPE Delete><Quiet>"),
         DELETE.replace("ä", ("a" * 1_000 + "<!---->") * 17),
         "<?xml version='1.0' encoding='iso-8859-99'?>" + DELETE,
+        "<?xml version='1.0' encoding='utf-7'?><+ACE-DOCTYPE Delete>" + DELETE.replace("ä", "a"),
+        "<?xml version='1.0'><!DOCTYPE Delete [<!ENTITY e '?><a/>'>]>" + DELETE,
+        ("<!DOCTYPE Delete>" + DELETE.replace("ä", "a")).encode("utf-16-le").decode(),
     ):
         assert code_of(read, read_batch, text.encode()) == "s3.malformed_xml"
 
