@@ -39,8 +39,9 @@ _FAILED = {"PreconditionFailed", "412", "304"}
 
 @PROBES.of(WRITES, "|".join([*_KEPT, "MetadataDirective"]))
 def kept(t: Trial) -> None:
-    t.write(**_KEPT, MetadataDirective="REPLACE" if t.operation == "CopyObject" else None)
     name = t.member.removesuffix("Directive")
+    needs_directive = t.operation == "CopyObject" and name in {*_TEXTS, "Metadata"}
+    t.write(**_KEPT, MetadataDirective="REPLACE" if needs_directive else None)
     assert t.head()[name] == _KEPT[name]
 
 
