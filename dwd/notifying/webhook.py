@@ -62,6 +62,8 @@ class HttpPoster:
                 raise _declined(webhook, f"answered {answer.status}")
             if answer.content_length is None and "chunked" not in answer.headers.get("Transfer-Encoding", "").lower():
                 raise _declined(webhook, "did not say where its answer ends")
+            if any(one.lower() not in {"", "identity"} for one in answer.headers.getall("Content-Encoding", ())):
+                raise _declined(webhook, "encoded its answer, though only identity was accepted")
             received = bytearray()
             async for piece in answer.content.iter_any():
                 received += piece
@@ -95,5 +97,5 @@ def _failed(webhook: Webhook, why: str, **fields: int) -> Unavailable:
 
 
 def _declined(webhook: Webhook, why: str) -> Conflict:
-    hint = "it is asked again later, and must answer 200 with a Content-Length"
+    hint = "it is asked again later, and must answer 200 with a Content-Length and no Content-Encoding"
     return Conflict("notifying.webhook_declined", f"webhook {webhook.remote} {why}", hint=hint)

@@ -11,7 +11,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import Conflict, Unavailable
 from dwd.notifying.webhook import SIGNATURE, HttpPoster, Webhook
 
 
@@ -25,8 +25,13 @@ async def server() -> AsyncIterator[TestServer]:
     async def move(_: web.Request) -> web.Response:
         raise web.HTTPFound("/take")
 
+    async def encode(request: web.Request) -> web.Response:
+        answer = web.Response(body=b"merged")
+        answer.enable_compression(web.ContentCoding(await request.text()))
+        return answer
+
     application = web.Application()
-    application.add_routes([web.post("/take", take), web.post("/move", move)])
+    application.add_routes([web.post("/take", take), web.post("/move", move), web.post("/encode", encode)])
     async with TestServer(application) as found:
         yield found
 
@@ -64,6 +69,13 @@ async def test_answer_in_single_bytes_counts_when_it_ends_in_time(whole: bool, m
                 await HttpPoster().post(webhook, b"{}")
         with suppress(TimeoutError):  # on a slow machine the deadline may have come before the connection
             await asyncio.wait_for(ended.wait(), 1)
+
+
+async def test_answer_is_declined_when_it_is_compressed(server: TestServer) -> None:
+    webhook = Webhook(name="h", url=str(server.make_url("/encode")))
+    assert await HttpPoster().ask(webhook, b"identity", bytes_max=99) == b"merged"
+    with pytest.raises(Conflict, match="encoded its answer"):
+        await HttpPoster().ask(webhook, b"gzip", bytes_max=99)
 
 
 async def test_nobody_there_is_a_failure() -> None:
