@@ -8,7 +8,8 @@ rounds is shown: what else runs on the machine can only add to it. Counts and sh
 dearer: `--functions 30` lists the Python functions whose calls differ most.
 
 `--notifications` compares a cluster whose bucket sends every event to a webhook with one that has no rules. Each timed
-round includes the delivery of its events.
+round includes the delivery of its events. The last of them wait up to a second, in which only that cluster is charged
+for its heartbeats. So these rounds are longer.
 """
 
 from __future__ import annotations
@@ -245,13 +246,14 @@ def _options(arguments: Iterable[str] | None) -> argparse.Namespace:
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, help="object sizes in bytes")
     parser.add_argument("--concurrency", type=int, default=16, help="requests at once, of 64 MiB at most")
     parser.add_argument("--verbs", nargs="+", choices=("put", "get"), default=("put", "get"))
-    parser.add_argument("--seconds", type=float, default=1.2, help="of a round")
+    parser.add_argument("--seconds", type=float, help="of a round; default: 1.2, or 15 with --notifications")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--threads", type=int, default=0, help="list the time of so many threads")
     parser.add_argument("--functions", type=int, default=0, help="list the calls of so many Python functions")
     parser.add_argument("--flame", type=Path, metavar="DIR", help="write flame graphs of each kind there, by py-spy")
     parser.add_argument("--no-counts", action="store_true", help="take times only")
     options = parser.parse_args(list(arguments) if arguments is not None else None)
+    options.seconds = options.seconds or (15.0 if options.notifications else 1.2)
     if options.flame and shutil.which("py-spy") is None:
         parser.error("--flame needs py-spy on the PATH: pipx install py-spy")
     return options

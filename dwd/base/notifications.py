@@ -21,6 +21,8 @@ KIND = "notification"
 OUTBOX_VERSION = 19
 """From this active version on, shards record every event. Before it, webhooks follow the change feed."""
 _CURSOR_CHARACTERS_MAX = 64
+_EXACT_NAMES = b"\n"
+"""Ends the rules that were put from OUTBOX_VERSION on. It is white space, because 1.1 refuses unknown fields."""
 
 
 class Event(StrEnum):
@@ -78,7 +80,18 @@ class Rule:
 
 def encode_rules(rules: Sequence[Rule]) -> bytes:
     """As a bucket keeps them; empty for none."""
-    return json.dumps([asdict(rule) for rule in rules], separators=(",", ":")).encode() if rules else b""
+    text = json.dumps([asdict(rule) for rule in rules], separators=(",", ":"))
+    return text.encode() + _EXACT_NAMES if rules else b""
+
+
+def with_legacy_names(kept: bytes) -> bytes:
+    """Returns encoded rules as release 1.1 stores them."""
+    return kept.removesuffix(_EXACT_NAMES)
+
+
+def has_exact_names(kept: bytes) -> bool:
+    """Returns False for rules of release 1.1, to which copies and forms are puts, and expirations are removals."""
+    return kept.endswith(_EXACT_NAMES)
 
 
 def decode_rules(kept: bytes) -> tuple[Rule, ...]:

@@ -255,7 +255,7 @@ class MetaClient:
         await self.refresh_view(deadline=deadline)
         if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
-        revision = self.position(CONTROL_GROUP)
+        revision = self._view.log_index()
         row, kept = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
         owner, rules = (row.owner, kept.document) if row and kept else ("", b"")
         command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)

@@ -197,6 +197,10 @@ class ControlView:
         found = self._read(lambda reader: documents.documents(reader, bucket)).documents
         return next((one for one in found if one.kind == kind), None)
 
+    def log_index(self) -> int:
+        """Returns what this copy has applied. Unlike `MetaClient.position`, it works in gateway workers too."""
+        return int((self._read(lambda reader: reader.row("SELECT log_index FROM position")) or (0,))[0])
+
     def buckets(self, owner: str = "") -> tuple[BucketRow, ...]:
         """All, or of one owner, by name."""
         return tuple(row for page in self.bucket_pages(owner) for row in page)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from dwd.blocks.store import ErasureBlockStore
 from dwd.healing.class_worker import ClassWorker
@@ -13,6 +14,7 @@ from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.view import ControlView
 from dwd.node.essentials import Essentials
 from dwd.node.metadata import Metadata
+from dwd.notifying.disk_room import DiskRoom
 from dwd.notifying.outbox_worker import OutboxWorker
 from dwd.notifying.webhook import HttpPoster, Webhook
 from dwd.notifying.worker import NotifyWorker
@@ -34,7 +36,9 @@ def object_workers(
 ) -> tuple[Worker, ...]:
     """Make the workers that look after objects. Each rests on nodes that lead no shard."""
     meta, clock = metadata.client, essentials.clock
-    outbox = OutboxWorker(meta=meta, clock=clock)
+    disk = partial(essentials.files.free_bytes, essentials.paths.data)
+    room = DiskRoom(node=essentials.identity.node_id, meta=meta, disk=disk, clock=clock)
+    outbox = OutboxWorker(meta=meta, clock=clock, room=room)
     _ = tasks.spawn(outbox.export(), name="outbox gauges")
     return (
         LifecycleWorker(meta=meta, clock=clock),

@@ -7,22 +7,24 @@ after a request that failed halfway.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from hashlib import sha256
+from math import ceil
 from typing import NamedTuple
 
 import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
+from dwd.base.ids import GroupId, LogIndex
 from dwd.base.notifications import KIND
-from dwd.base.units import GIB, KIB
+from dwd.base.units import GIB, KIB, MIB
 from dwd.base.work import collect
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
 from dwd.meta.core.tx import INTEGER_MAX
+from dwd.notifying.disk_room import DiskRoom
 from dwd.notifying.outboxes import CALL_SECONDS, Outboxes, subscriptions
 from dwd.observability.metrics import Audience, counter, gauge
 from dwd.runtime.turns import in_turns
@@ -35,8 +37,11 @@ OUTBOX_BYTES_MAX = Setting(
     kind=Size(least=4 * KIB, most=1024 * GIB),
     default=2 * GIB,
     affects="How much each shard keeps of events that webhooks have not taken yet. An event takes about 250 bytes. "
-    "An alert fires at half of this. Above it, the longest queue loses its oldest events.",
+    "An alert fires at half of this. Above it, the longest queue loses its oldest events. "
+    "The bound is lower where a data disk has no room for it.",
 )
+OUTBOX_BYTES_MIN = 16 * MIB
+"""A full disk lowers the bound no further, so that webhooks which keep up lose nothing."""
 LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
 BUCKETS_A_PIECE = 50
 
@@ -63,8 +68,10 @@ class OutboxWorker:
 
     name = "objects.outbox"
 
-    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
-        self._meta, self._clock = meta, clock
+    def __init__(self, *, meta: MetaClient, clock: Clock, room: DiskRoom) -> None:
+        self._meta, self._clock, self._room = meta, clock, room
+        self._caps: dict[GroupId, int] = {}
+        """The sizes that outboxes had when a disk ran out of room. Dropping events frees pages, not disk space."""
         self._outboxes = Outboxes(meta, clock)
         self._compared: dict[GroupId, _Comparison] = {}
         self.backlog, self.fullness = 0, 0.0
@@ -79,15 +86,21 @@ class OutboxWorker:
 
     async def work(self) -> Progress:
         """Raises the first failure, once no other shard has more to do."""
-        found, bound = await self._outboxes.queues(), OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        busy, trouble = False, list[DwError]()
+        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        try:
+            await self._room.report(bound if self._meta.view.buckets_with(KIND) else 0)
+        except DwError as error:
+            trouble.append(error)
+        found = await self._outboxes.queues()
         self.backlog = sum(queue.events for queues in found.values() for queue in queues)
-        self.fullness = max(map(_size, found.values()), default=0) / bound
+        bounds = self._bounds({group: _size(queues) for group, queues in found.items()}, bound)
+        self.fullness = max((_size(queues) / bounds[group] for group, queues in found.items()), default=0.0)
         self.idle_seconds = LOOK_SECONDS if self.backlog or self._meta.view.buckets_with(KIND) else REST_SECONDS
         self._compared = {group: last for group, last in self._compared.items() if group in found}
-        busy, trouble = False, list[DwError]()
         for group, queues in found.items():
             try:
-                busy |= _size(queues) > bound and await self._shrink(group)
+                busy |= _size(queues) > bounds[group] and await self._shrink(group)
                 await self._reconcile(group)
             except DwError as error:
                 trouble.append(error)
@@ -95,15 +108,24 @@ class OutboxWorker:
             raise trouble[0]
         return Progress.BUSY if busy else Progress.IDLE
 
+    def _bounds(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
+        """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the room."""
+        rooms, growing = self._room.by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
+        floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in rooms}
+        self._caps = {group: self._caps.get(group, size) for group, size in floored.items() if not rooms[group]}
+        allowed = {group: size + rooms[group] // growing for group, size in floored.items()} | self._caps
+        return {group: min(bound, allowed.get(group, bound)) for group in sizes}
+
     async def _shrink(self, group: GroupId) -> bool:
         """Drops events of the longest queue, which spares the webhooks that are well. Returns whether it did."""
         await self._meta.freshness.ensure()  # the bound may have been raised
         queues = await self._outboxes.queues_of(group)
-        excess = _size(queues) - OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        excess = _size(queues) - min(bound, self._caps.get(group, bound))
         if excess <= 0:
             return False
         longest = max(queues, key=lambda queue: queue.size_bytes)
-        limit = min(PAGE_MAX, 1 + excess * longest.events // longest.size_bytes)
+        limit = min(PAGE_MAX, ceil(excess * longest.events / longest.size_bytes))
         command = RemoveEvents(bucket=longest.bucket, webhook=longest.webhook, position=INTEGER_MAX, limit=limit)
         dropped = (await self._meta.shard(group, command, deadline=self._soon())).count
         _DROPPED.add(dropped)
@@ -120,7 +142,7 @@ class OutboxWorker:
         names = sorted({*buckets, *present})
         differing = (name if self._correction(group, name, present.get(name), 0) else "" for name in names)
         if due := list(filter(None, await in_turns(collect(differing, BUCKETS_A_PIECE)))):
-            revision = self._meta.position(CONTROL_GROUP)
+            revision = self._meta.view.log_index()
             await self._meta.refresh_view(deadline=self._soon())  # the rules must not be older than their revision
             for name in due:
                 if command := self._correction(group, name, present.get(name), revision):

@@ -18,6 +18,7 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
+from dwd.notifying.backoff import Pause, next_pause
 from dwd.notifying.core.records import ObjectEvent, message
 from dwd.notifying.feed_sender import FeedSender
 from dwd.notifying.outboxes import CALL_SECONDS, TOLD
@@ -26,6 +27,10 @@ from dwd.notifying.webhook import Poster, Webhook
 MESSAGE_EVENTS_MAX = 200
 TURN_SECONDS = 5.0
 """After so long the other webhooks may go on: a slow one gets the rest of its queues in its next turn."""
+SMALLER_SECONDS = 300.0
+"""Messages stay smaller for so long after an answer 413."""
+_REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
+"""One event may be the cause of these answers, so they pause its queue and not the whole webhook."""
 
 Queue = tuple[GroupId, str]
 """A shard and a bucket."""
@@ -42,7 +47,10 @@ class Sender:
         self._meta, self._clock, self._poster = meta, clock, poster
         self._region, self._name = region, name
         self.feed = FeedSender(meta=meta, clock=clock, poster=poster, region=region, name=name)
-        self._message_events = MESSAGE_EVENTS_MAX
+        self._message_events, self._smaller_until = MESSAGE_EVENTS_MAX, 0.0
+        self._pauses: dict[Queue, Pause] = {}
+        self.refusal: Unavailable | None = None
+        """The last error that paused only one queue, while any is paused."""
         self._last: Queue = (GroupId(0), _FEED)
 
     async def send(
@@ -50,6 +58,8 @@ class Sender:
     ) -> bool:
         """Sends a message of each queue, or of fewer where that takes long. Returns whether there may be more."""
         self.feed.keep(led)
+        self._pauses = {queue: self._pauses[queue] for queue in queues if queue in self._pauses}
+        self.refusal = self.refusal if self._pauses else None
         more, until = False, self._clock.monotonic() + TURN_SECONDS
         due = [*((group, _FEED) for group in led), *(queue for queue in queues if queue[0] in led)]
         for group, bucket in sorted(due, key=lambda one: (one <= self._last, one)):
@@ -89,7 +99,11 @@ class Sender:
         )
 
     async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
-        query = PeekQueue(bucket=bucket, webhook=self._name, limit=self._message_events)
+        now, pause = self._clock.monotonic(), self._pauses.get((group, bucket))
+        if pause is not None and pause.holds(webhook, now):
+            return False
+        limit = self._message_events if now < self._smaller_until else MESSAGE_EVENTS_MAX
+        query = PeekQueue(bucket=bucket, webhook=self._name, limit=limit)
         head = await self._meta.read_group(group, query, deadline=self._soon())
         if not head.events:
             return False
@@ -104,10 +118,14 @@ class Sender:
             if events:
                 await self._poster.post(webhook, message(events, self._region))
         except Unavailable as error:
-            if error.fields.get("status") != HTTPStatus.REQUEST_ENTITY_TOO_LARGE or len(events) == 1:
-                raise
-            self._message_events = len(events) // 2
-            return True
+            status, now = error.fields.get("status"), self._clock.monotonic()
+            if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(events) > 1:
+                self._message_events, self._smaller_until = len(events) // 2, now + SMALLER_SECONDS
+                return True
+            if status in _REFUSALS:
+                self._pauses[group, bucket], self.refusal = next_pause(pause, webhook, now), error
+            raise
+        self._pauses.pop((group, bucket), None)
         TOLD.add(len(events))
         last = head.events[-1]
         command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)

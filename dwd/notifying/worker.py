@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 import structlog
 
@@ -13,6 +12,7 @@ from dwd.base.errors import Corrupt, DwError, NotFound, WrongShard
 from dwd.base.notifications import KIND, Rule, decode_rules
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
+from dwd.notifying.backoff import Pause, next_pause
 from dwd.notifying.outboxes import Outboxes
 from dwd.notifying.sender import TURN_SECONDS, Queue, Sender
 from dwd.notifying.webhook import Poster, Webhook
@@ -25,23 +25,12 @@ WEBHOOKS_AT_ONCE = 16
 """Only so many slow ones together hold up the rest. Those that have failed share as many slots of their own."""
 BUCKETS_A_PIECE = 50
 LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
-PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
-"""Before a webhook that failed is told again; doubles from one to the other."""
 
 _FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take", "{message}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]
 """By webhook and bucket."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Pause:
-    """A webhook that failed as it was then is left alone `until` then, or until it is another."""
-
-    webhook: Webhook | None
-    until: float
-    seconds: float
 
 
 class NotifyWorker:
@@ -70,7 +59,7 @@ class NotifyWorker:
         self._queues: dict[str, list[Queue]] = {}
         """Those that had events at the last look, by webhook."""
         self._senders: dict[str, Sender] = {}
-        self._pauses: dict[str, _Pause] = {}
+        self._pauses: dict[str, Pause] = {}
         self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._turns: dict[str, asyncio.Task[bool]] = {}
@@ -109,7 +98,8 @@ class NotifyWorker:
 
     async def _turn(self, name: str) -> bool:
         """Tell the webhook page after page, for a while; whether there may be more."""
-        async with self._retry_slots if name in self._pauses else self._slots:
+        has_failed = name in self._pauses or self._sender(name).refusal is not None
+        async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
             try:
                 while await self._tell(name):
@@ -131,7 +121,7 @@ class NotifyWorker:
         pause, webhook = self._pauses.get(name), None
         try:
             webhook = self._webhook_of(name)
-            if pause is not None and pause.webhook == webhook and self._clock.monotonic() < pause.until:
+            if pause is not None and pause.holds(webhook, self._clock.monotonic()):
                 return False
             if webhook is None:
                 raise _missing(name.partition("/")[0], min(rules) if rules else queues[0][1])
@@ -140,8 +130,8 @@ class NotifyWorker:
             return False
         except DwError as error:
             _FAILED.add(1)
-            seconds = PAUSE_SECONDS_MIN if pause is None else min(PAUSE_SECONDS_MAX, 2 * pause.seconds)
-            self._pauses[name] = _Pause(webhook=webhook, until=self._clock.monotonic() + seconds, seconds=seconds)
+            if error is not sender.refusal:
+                self._pauses[name] = next_pause(pause, webhook, self._clock.monotonic())
             if error.code in {"notifying.webhook_failed", "notifying.webhook_missing"}:
                 await sender.discard_unwanted(queues, remote_exists=webhook is not None)
             raise

@@ -11,7 +11,7 @@ from dwd.base.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.notifications import KIND as NOTIFICATION
-from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules
+from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, with_legacy_names
 from dwd.base.pacts import not_offered
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
@@ -94,6 +94,7 @@ async def keep_document(
     require_known(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_told_by_feed(document)
+        document = with_legacy_names(document)
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)

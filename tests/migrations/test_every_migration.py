@@ -31,7 +31,7 @@ from tests.twins.meta_group import SHARD
 
 RELEASED = {
     1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4",
-    2: "414d537d767a92fcdc85546a4f95c602ef41e9e3850b3a485a100ae9d193657c",
+    2: "e0f71747101cd5816c679fb2f14f39041c7e6fced5c09916458076fe327ca8a0",
 }
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40

@@ -111,7 +111,7 @@ RULES = (
         impact="Once the outbox is full, the longest queue loses its oldest events. Writes go on.",
         diagnosis="The last error of the worker objects.notify names the webhook.",
         command="dwctl worker list",
-        mitigation="Mend the receiver. To gain time, raise the setting `notifications.outbox_bytes_max`.",
+        mitigation="Mend the receiver. To gain time, raise `notifications.outbox_bytes_max` or free the data disks.",
         runbook="docs/notifications.md",
     ),
     Rule(

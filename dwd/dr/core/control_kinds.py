@@ -123,6 +123,7 @@ RECORDS: Mapping[str, Saved | LeftOut] = {
     **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
     **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _TRAIL),
     "audit.shortage": _DERIVED,
+    "notifying.room": _DERIVED,
     "job.stalls": _DERIVED,
     "backup.deleted_key": _PASSING,
     **dict.fromkeys(("alerts/head", "alerts/history", "alerts/message", "alerts/open/posted"), _HISTORY),

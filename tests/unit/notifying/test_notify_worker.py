@@ -15,12 +15,17 @@ import pytest
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, stamp_of
 from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, encode_rules
-from dwd.base.versions import Versioning
+from dwd.base.units import TIB
+from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.doors.current import WRITING
+from dwd.doors.request import Door, Request
 from dwd.meta.core.migrations.commands import LowerVersion
-from dwd.meta.core.shard.aging_commands import GetCursor
+from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions, GetCursor
 from dwd.meta.core.shard.commands import TrimTombstones
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.notifying import feed_sender
 from dwd.notifying import worker as notify_worker
+from dwd.notifying.disk_room import DiskRoom
 from dwd.notifying.feed_sender import KEPT_SECONDS
 from dwd.notifying.outbox_worker import OutboxWorker
 from dwd.notifying.webhook import Webhook
@@ -86,6 +91,12 @@ def worker(
         webhook_of=webhook_of,
         region="here",
     )
+
+
+def outbox_worker(node: ObjectNode, free: Callable[[], int] = lambda: TIB) -> OutboxWorker:
+    clock, (row, *_) = node.context.clock, node.meta.view.topology().nodes
+    room = DiskRoom(node=row.node, meta=node.meta, disk=lambda: (free(), TIB), clock=clock)
+    return OutboxWorker(meta=node.meta, clock=clock, room=room)
 
 
 async def finish(found: NotifyWorker) -> None:
@@ -272,7 +283,7 @@ async def test_rules_and_undelivered_changes_carry_over_when_the_version_is_rais
     await upgrade(node)
     await finish(worker(node, hook))  # the shard has no rules yet, so the cursor has to stay
     await put(node, "in/between")
-    await OutboxWorker(meta=node.meta, clock=node.context.clock).work()
+    await outbox_worker(node).work()
     await node.service.describe(
         ADMIN, "bkt", "in/between", lambda said: replace(said, tags={"a": "b"}), deadline=soon()
     )
@@ -293,6 +304,44 @@ async def test_queued_changes_come_from_the_feed_when_the_version_is_lowered(nod
     await node.meta.shard(SHARD, lowering, deadline=soon())
     await finish(worker(node, hook))
     assert hook.names() == [("ObjectCreated:Put", "in/queued")]
+
+
+async def test_webhook_without_a_queue_misses_nothing_when_the_version_is_lowered(node: ObjectNode) -> None:
+    await upgrade(node)
+    await set_rules(node, replace(RULE, webhook="hook/" + "long" * 30))
+    await put(node, "in/delivered")
+    await finish(sending := worker(node, hook := Hook()))
+    lowering: Any = LowerVersion(version=OUTBOX_VERSION - 1)
+    await node.meta.shard(SHARD, lowering, deadline=soon())
+    await put(node, "in/at-once")
+    await finish(sending)
+    assert [key for _, key in hook.names()] == ["in/delivered", "in/at-once"]
+
+
+async def test_rules_from_before_the_upgrade_keep_their_names_until_they_are_put_again(node: ObjectNode) -> None:
+    async def heard() -> list[str]:
+        for action in ("CopyObject", "PostObject"):
+            outer = WRITING.set(Request(door=Door.S3, id="R", address="::1", action=action, bucket="bkt"))
+            await put(node, "in/k")
+            WRITING.reset(outer)
+        row = (await node.meta.read(HeadObject(bucket="bkt", key="in/k"), deadline=soon())).object
+        assert row is not None
+        old = Expired(key="in/k", version=NULL_VERSION, seen=row.changed, newer=0)
+        epoch = node.meta.view.buckets()[0].epoch
+        expiry = ExpireVersions(bucket="bkt", bucket_epoch=epoch, versioning=Versioning.OFF, versions=(old,))
+        await node.meta.shard(SHARD, expiry, deadline=soon())
+        await finish(worker(node, hook := Hook()))
+        return [name for name, _ in hook.names()]
+
+    rule = replace(RULE, events=("s3:ObjectCreated:Put", "s3:ObjectRemoved:*"))
+    await set_rules(node, rule)
+    stored = node.meta.view.documents("bkt")[KIND]
+    await upgrade(node)
+    await outbox_worker(node).work()
+    assert await heard() == ["ObjectCreated:Put", "ObjectCreated:Put", "ObjectRemoved:Delete"]
+    await set_rules(node, rule)
+    assert await heard() == []
+    assert json.loads(node.meta.view.documents("bkt")[KIND]) == json.loads(stored), "1.1 reads them after a rollback"
 
 
 async def test_events_that_the_feed_cannot_tell_are_refused(node: ObjectNode) -> None:

@@ -12,8 +12,10 @@ from unittest.mock import patch
 
 import pytest
 
+from dwd.audit.core.space import reserve_of
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.notifications import KIND, OFFERED, encode_rules
+from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.doors.current import WRITING
 from dwd.doors.request import Door, Request
@@ -23,7 +25,7 @@ from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
 from dwd.meta.core.shard.class_commands import Moved, MoveVersions
 from dwd.meta.core.shard.outbox.commands import ListQueues, SetSubscription
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX, OutboxWorker
+from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX
 from dwd.notifying.webhook import Webhook
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.restore import restoring
@@ -31,7 +33,18 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
 from tests.twins.meta_nodes import SHARD, soon
 from tests.twins.object_node import ObjectNode, object_node
-from tests.unit.notifying.test_notify_worker import ADMIN, RULE, Hook, finish, put, set_rules, worker
+from tests.unit.notifying.test_notify_worker import (
+    ADMIN,
+    RULE,
+    AheadClock,
+    Hook,
+    finish,
+    outbox_worker,
+    put,
+    set_rules,
+    worker,
+)
+from tests.unit.objects.bodies import BytesBody
 
 ALL = replace(RULE, events=tuple(sorted(OFFERED)), prefix="")
 PUT, DELETE = "ObjectCreated:Put", "ObjectRemoved:Delete"
@@ -134,7 +147,7 @@ async def test_transition_restore_and_expiry_have_their_names_and_fields(node: O
 async def test_only_the_longest_queue_loses_its_oldest_events_when_the_outbox_is_full(node: ObjectNode) -> None:
     await set_rules(node, replace(RULE, rule_id="few", webhook="other"), ALL)
     await node.meta.control(SetSetting(name=OUTBOX_BYTES_MAX.name, value="4KiB"), deadline=soon())
-    upkeep, keys = OutboxWorker(meta=node.meta, clock=node.context.clock), [letter * 900 for letter in "abcde"]
+    upkeep, keys = outbox_worker(node), [letter * 900 for letter in "abcde"]
     for key in ("in/first", *keys[:3]):
         await put(node, key)
     assert (await upkeep.work(), upkeep.backlog) == (Progress.IDLE, 5)
@@ -169,6 +182,70 @@ async def test_small_receiver_gets_everything_when_another_is_dead(node: ObjectN
     assert await queued(node) == {}, "no rule names the dead one any more"
 
 
+async def test_outbox_warns_and_then_stops_growing_when_the_disk_nears_its_reserve(
+    node: ObjectNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.notifying.outbox_worker.OUTBOX_BYTES_MIN", 1)
+    monkeypatch.setattr("dwd.notifying.disk_room.STEP_BYTES", 1)
+    free = [0]
+    upkeep = outbox_worker(node, lambda: free[0])
+    seen = []
+    for key, spare in zip("abcde", (GIB, 1_000, 0, 0, 100 * GIB), strict=True):
+        await put(node, key * 900)
+        free[0] = 2 * reserve_of(TIB) + spare
+        while await upkeep.work() is Progress.BUSY:
+            pass
+        seen.append((upkeep.fullness > 0.5, upkeep.backlog))
+    assert seen == [(False, 1), (True, 2), (True, 3), (True, 3), (False, 4)]
+
+
+async def test_other_buckets_go_on_when_the_webhook_refuses_one_event(node: ObjectNode) -> None:
+    class Receiver(Hook):
+        async def post(self, webhook: Webhook, body: bytes) -> None:
+            if b"poison" in body:
+                raise Unavailable("notifying.webhook_failed", "no", status=400)
+            await super().post(webhook, body)
+
+    await node.service.create_bucket(ADMIN, "other", deadline=soon())
+    await node.service.set_document(ADMIN, "other", KIND, encode_rules([ALL]), deadline=soon())
+    await put(node, "poison")
+    sending = worker(node, hook := Receiver(), clock := AheadClock())
+    for _ in range(8):
+        clock.seconds += 300
+        with pytest.raises(Unavailable):
+            await finish(sending)
+        with suppress(Unavailable):
+            await finish(sending)
+    await node.service.put(ADMIN, "other", "k", BytesBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+    await finish(sending)
+    assert (hook.names(), await queued(node)) == ([(PUT, "k")], {"hook": 1})
+
+
+async def test_messages_grow_again_when_an_answer_413_is_long_past(node: ObjectNode) -> None:
+    class Receiver(Hook):
+        async def post(self, webhook: Webhook, body: bytes) -> None:
+            sizes.append(len(json.loads(body)["Records"]))
+            if len(sizes) == 1:
+                raise Unavailable("notifying.webhook_failed", "no", status=413)
+            await super().post(webhook, body)
+
+    sizes = list[int]()
+    sending = worker(node, Receiver(), clock := AheadClock())
+    for _ in range(2):
+        for key in "ab":
+            await put(node, key)
+        await finish(sending)
+        clock.seconds += 301
+    assert sizes == [2, 1, 1, 2]
+
+
+async def test_rules_hold_at_once_when_a_gateway_worker_puts_them(node: ObjectNode) -> None:
+    with patch.object(node.meta, "position", return_value=0):  # such a process has no replicas
+        await set_rules(node, replace(ALL, webhook="new"))
+    await put(node, "k")
+    assert await queued(node) == {"new": 1}
+
+
 async def test_events_outlive_their_bucket_and_rules_do_not(node: ObjectNode) -> None:
     await put(node, "k")
     await node.service.delete(ADMIN, "bkt", "k", deadline=soon())
@@ -184,7 +261,7 @@ async def test_shard_ends_up_with_the_rules_of_control(node: ObjectNode) -> None
     await put(node, "after-a-late-command")
     halfway = SetBucketDocument(bucket="bkt", kind=KIND, document=encode_rules([RULE]), fenced=False)
     await node.meta.control(halfway, deadline=soon())
-    await OutboxWorker(meta=node.meta, clock=node.context.clock).work()
+    await outbox_worker(node).work()
     for key in ("out/k", "in/k"):
         await put(node, key)
     assert (await delivered(node)).names() == [(PUT, "after-a-late-command"), (PUT, "in/k")]

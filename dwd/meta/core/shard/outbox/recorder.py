@@ -7,10 +7,12 @@ Invariants:
 
 from __future__ import annotations
 
+import json
 from typing import NamedTuple
 
 from dwd.base.errors import Corrupt, InvalidArgument
-from dwd.base.notifications import Event, RequestOrigin, Rule, cursor_name, decode_rules
+from dwd.base.notifications import Event, RequestOrigin, Rule, cursor_name, decode_rules, has_exact_names
+from dwd.base.versions import CURRENT
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.outbox import schema
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, OutboxCommand, RemoveEvents, SetSubscription
@@ -29,6 +31,7 @@ _HEAD = "FROM outbox WHERE bucket = ? AND webhook = ? AND (position, key) <= (?,
 class _Subscription(NamedTuple):
     owner: str
     rules: tuple[Rule, ...]
+    exact_names: bool
 
 
 class Outbox:
@@ -58,11 +61,14 @@ class Outbox:
         for position, (bucket, key, change) in enumerate(changes, at.index << ORDINAL_BITS):
             event, version, size, etag, storage_class, until_unix_ms, origin = change
             origin = origin or at.origin or _NO_ORIGIN
-            if by_lifecycle:
+            owner, rules, exact_names = self._subscriptions.get(bucket) or self._load(bucket)
+            if not exact_names:
+                if by_lifecycle and event is Event.DELETED and version != CURRENT:
+                    continue  # neither 1.1 nor AWS tells the expiry of an old version as a removal
+            elif by_lifecycle:
                 event = _BY_LIFECYCLE[event]
             elif event in _CREATIONS:
                 event = _BY_ACTION.get(origin.action, event)
-            owner, rules = self._subscriptions.get(bucket) or self._load(bucket)
             wanted: dict[str, list[str]] = {}
             for rule in rules:
                 if rule.wants(event, key.decode()):
@@ -102,10 +108,11 @@ class Outbox:
                 self._tx.run("DELETE FROM outbox_queues WHERE bucket = ? AND webhook = ? AND events = 0", queue)
 
     def _subscribe(self, command: SetSubscription, at: At) -> None:
+        cursors = json.dumps(sorted({cursor_name(rule.webhook) for rule in _readable(command.rules)}))
         self._tx.run(
-            "INSERT INTO subscriptions VALUES (?1, ?2, ?3, ?4, ?5, ?6)"
-            " ON CONFLICT DO UPDATE SET revision = ?2, owner = ?5, rules = ?6 WHERE revision <= ?2",
-            (command.bucket, command.revision, at.index, at.stamp, command.owner, command.rules),
+            "INSERT INTO subscriptions VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)"
+            " ON CONFLICT DO UPDATE SET revision = ?2, owner = ?5, rules = ?6, cursors = ?7 WHERE revision <= ?2",
+            (command.bucket, command.revision, at.index, at.stamp, command.owner, command.rules, cursors),
         )
         if self._tx.changed() and self._watched is not None:
             (self._watched.add if command.rules else self._watched.discard)(command.bucket)
@@ -124,11 +131,14 @@ class Outbox:
 
     def _load(self, bucket: str) -> _Subscription:
         owner, kept = self._tx.row("SELECT owner, rules FROM subscriptions WHERE bucket = ?", (bucket,)) or ("", b"")
-        try:
-            rules = decode_rules(kept)
-        except Corrupt:  # the worker logs it; raising it here would stop every replica
-            rules = ()
         if len(self._subscriptions) >= CACHED_BUCKETS_MAX:
             self._subscriptions.clear()
-        found = self._subscriptions[bucket] = _Subscription(owner, rules)
+        found = self._subscriptions[bucket] = _Subscription(owner, _readable(kept), has_exact_names(kept))
         return found
+
+
+def _readable(kept: bytes) -> tuple[Rule, ...]:
+    try:
+        return decode_rules(kept)
+    except Corrupt:  # the worker logs it; raising it here would stop every replica
+        return ()

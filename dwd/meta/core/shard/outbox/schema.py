@@ -16,7 +16,8 @@ CREATE TABLE subscriptions (
     since_index INTEGER NOT NULL,      -- earlier changes of the bucket are only in the change feed
     since_stamp INTEGER NOT NULL,
     owner TEXT NOT NULL,
-    rules BLOB NOT NULL                -- empty once they have ended; the revision still refuses late commands
+    rules BLOB NOT NULL,               -- empty once they have ended; the revision still refuses late commands
+    cursors TEXT NOT NULL              -- JSON: the cursors of their webhooks in the change feed, for a rollback
 ) STRICT, WITHOUT ROWID
 """
 _OUTBOX = """
@@ -50,10 +51,23 @@ CREATE TABLE outbox_drafts (           -- events of strong buckets that wait for
     PRIMARY KEY (bucket, key, replicated, dot)
 ) STRICT, WITHOUT ROWID
 """
-_BACK_TO_THE_FEED = """
+_CURSORS_OF_QUEUES = """
 INSERT OR IGNORE INTO cursors
 SELECT '', cursor, CAST(((min(position) >> 16) - 1) || ' ' || (min(stamp) - 1) AS BLOB)
 FROM outbox JOIN outbox_queues USING (bucket, webhook) GROUP BY cursor
+"""
+# The table `position` is of no use here: it is written once a batch, and replicas cut their batches differently.
+_CURSORS_AT_THE_END = """
+WITH ends (log_index, stamp) AS (
+    SELECT since_index, since_stamp FROM subscriptions
+    UNION ALL SELECT value, 0 FROM counters WHERE name = 'feed_start'
+    UNION ALL SELECT * FROM (SELECT changed, modified FROM objects ORDER BY changed DESC, modified DESC LIMIT 1)
+    UNION ALL SELECT * FROM (SELECT changed, stamp FROM versions ORDER BY changed DESC, stamp DESC LIMIT 1)
+    UNION ALL SELECT * FROM (SELECT changed, stamp FROM tombstones ORDER BY changed DESC, stamp DESC LIMIT 1)
+)
+INSERT OR IGNORE INTO cursors
+SELECT '', names.value, (SELECT CAST(max(log_index) || ' ' || max(stamp) AS BLOB) FROM ends)
+FROM subscriptions, json_each(subscriptions.cursors) AS names
 """
 
 MIGRATION = Migration(
@@ -63,7 +77,7 @@ MIGRATION = Migration(
     scopes=(Scope.SHARD,),
     forward=(_SUBSCRIPTIONS, _OUTBOX, _QUEUES, _DRAFTS),
     holds="NOT EXISTS (SELECT 1 FROM outbox)",
-    backward=(_BACK_TO_THE_FEED, *(f"DROP TABLE {table}" for table in TABLES)),
+    backward=(_CURSORS_OF_QUEUES, _CURSORS_AT_THE_END, *(f"DROP TABLE {table}" for table in TABLES)),
 )
 
 

@@ -13,7 +13,8 @@ INSERT INTO main.subscriptions SELECT * FROM other.subscriptions WHERE TRUE ON C
     since_index = max(since_index, excluded.since_index),
     since_stamp = max(since_stamp, excluded.since_stamp),
     owner = iif(revision > excluded.revision, owner, excluded.owner),
-    rules = iif(revision > excluded.revision, rules, excluded.rules)
+    rules = iif(revision > excluded.revision, rules, excluded.rules),
+    cursors = iif(revision > excluded.revision, cursors, excluded.cursors)
 """
 _QUEUES = """
 INSERT INTO main.outbox_queues SELECT * FROM other.outbox_queues WHERE TRUE
