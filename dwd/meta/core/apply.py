@@ -232,8 +232,6 @@ class Engine:
             return error
         if remembered is not None:
             return decode_outcome(remembered)
-        if envelope.origin is not None:
-            at = At(index=at.index, stamp=at.stamp, configuration=at.configuration, origin=envelope.origin)
         outcome = self._execute_once(envelope, at)
         self._sessions.remember(envelope.session, envelope.sequence, encode_outcome(outcome))
         return outcome

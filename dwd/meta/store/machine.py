@@ -341,9 +341,8 @@ class SqliteMachine:
         self._batch.append(envelope.command)
         if type(envelope.command) is MigrateRows:
             self._walking_until_ms = stamp_ms(entry.stamp) + WALKING_MS
-        return self._open.engine.apply(
-            envelope, At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration)
-        )
+        at = At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration, origin=envelope.origin)
+        return self._open.engine.apply(envelope, at)
 
     def _record(self, definition: int) -> None:
         """A checkpoint is applied, and every row is as it is to be compared. One by a definition that is not known

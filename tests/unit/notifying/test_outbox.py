@@ -14,7 +14,7 @@ import pytest
 
 from dwd.audit.core.space import reserve_of
 from dwd.base.errors import Conflict, Unavailable
-from dwd.base.notifications import KIND, OFFERED, encode_rules
+from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.doors.current import WRITING
@@ -24,6 +24,7 @@ from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
 from dwd.meta.core.shard.class_commands import Moved, MoveVersions
 from dwd.meta.core.shard.outbox.commands import ListQueues, SetSubscription
+from dwd.meta.core.shard.outbox.rows import ObjectChange, decode_details, encode_details
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX
 from dwd.notifying.webhook import Webhook
@@ -244,6 +245,15 @@ async def test_rules_hold_at_once_when_a_gateway_worker_puts_them(node: ObjectNo
         await set_rules(node, replace(ALL, webhook="new"))
     await put(node, "k")
     assert await queued(node) == {"new": 1}
+
+
+def test_details_come_back_when_their_texts_need_escapes() -> None:
+    texts = [f'{number}"\\\n\0ü😀' for number in range(7)]
+    rule, owner, etag, tier, who, address, request = texts
+    origin = RequestOrigin(principal=who, address=address, request_id=request)
+    stored = encode_details(Event.COPIED, [rule, ""], owner, ObjectChange(Event.PUT, -1, 2, etag, tier, 3), origin)
+    assert stored.isascii(), "Python and SQLite have to agree on its length"
+    assert decode_details(stored) == (Event.COPIED, [rule, ""], owner, -1, 2, etag, tier, 3, who, address, request)
 
 
 async def test_events_outlive_their_bucket_and_rules_do_not(node: ObjectNode) -> None:

@@ -31,4 +31,7 @@ def changes(
     was, until = old.get("restored", 0), new.get("restored", 0)
     if was != until:  # an archived object can be read at once, so its restore is complete when it begins
         events += [Event.RESTORE_BEGUN, Event.RESTORED] if until else [Event.RESTORE_EXPIRED]
-    return [ObjectChange(event, version, size, etag, new.get("class", ""), until) for event in events]
+    storage_class = new.get("class", "")
+    if not isinstance(storage_class, str) or type(until) is not int:
+        return []
+    return [ObjectChange(event, version, size, etag, storage_class, until) for event in events]

@@ -16,7 +16,7 @@ from dwd.base.versions import CURRENT
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.outbox import schema
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, OutboxCommand, RemoveEvents, SetSubscription
-from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, ROW_OVERHEAD_BYTES, Details, ObjectChange, encode_details
+from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, ROW_OVERHEAD_BYTES, ObjectChange, encode_details
 from dwd.meta.core.tx import At, Tx
 
 CACHED_BUCKETS_MAX = 1_000
@@ -59,11 +59,10 @@ class Outbox:
         """Queues each change of the command once for every webhook that wants it."""
         changes, self.changes = self.changes, []
         for position, (bucket, key, change) in enumerate(changes, at.index << ORDINAL_BITS):
-            event, version, size, etag, storage_class, until_unix_ms, origin = change
-            origin = origin or at.origin or _NO_ORIGIN
+            event, origin = change.event, change.origin or at.origin or _NO_ORIGIN
             owner, rules, exact_names = self._subscriptions.get(bucket) or self._load(bucket)
             if not exact_names:
-                if by_lifecycle and event is Event.DELETED and version != CURRENT:
+                if by_lifecycle and event is Event.DELETED and change.version != CURRENT:
                     continue  # neither 1.1 nor AWS tells the expiry of an old version as a removal
             elif by_lifecycle:
                 event = _BY_LIFECYCLE[event]
@@ -73,11 +72,8 @@ class Outbox:
             for rule in rules:
                 if rule.wants(event, key.decode()):
                     wanted.setdefault(rule.webhook, []).append(rule.rule_id)
-            who = (origin.principal, origin.address, origin.request_id)
             for webhook, ids in wanted.items():
-                text = encode_details(
-                    Details(event, ids, owner, version, size, etag, storage_class, until_unix_ms, *who)
-                )
+                text = encode_details(event, ids, owner, change, origin)
                 row = (bucket, webhook, position, key, at.stamp, text)
                 self._tx.run("INSERT INTO outbox VALUES (?, ?, ?, ?, ?, ?)", row)
                 self.count(bucket, webhook, 1, len(key) + len(text))

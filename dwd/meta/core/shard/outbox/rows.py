@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from json.encoder import encode_basestring_ascii as quoted
 from typing import NamedTuple
 
 from dwd.base.notifications import Event, RequestOrigin
@@ -11,8 +12,6 @@ from dwd.base.notifications import Event, RequestOrigin
 ORDINAL_BITS = 16
 """The low bits of a position number the events of one log entry."""
 ROW_OVERHEAD_BYTES = 32
-
-_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 
 
 class ObjectChange(NamedTuple):
@@ -43,8 +42,16 @@ class Details(NamedTuple):
     request_id: str = ""
 
 
-def encode_details(details: Details) -> str:
-    return _encode(details)
+def encode_details(
+    event: Event, rule_ids: Sequence[str], owner: str, change: ObjectChange, origin: RequestOrigin
+) -> str:
+    """Writes the array of `Details`. Every replica does so for each event, and `json.dumps` is slower."""
+    _, version, size, etag, storage_class, until_unix_ms, _ = change
+    return (
+        f"[{quoted(event)},[{','.join(map(quoted, rule_ids))}],{quoted(owner)},{version},{size},{quoted(etag)},"
+        f"{quoted(storage_class)},{until_unix_ms},{quoted(origin.principal)},{quoted(origin.address)},"
+        f"{quoted(origin.request_id)}]"
+    )
 
 
 def decode_details(text: str) -> Details:
