@@ -757,7 +757,7 @@ groups:
       severity: critical
     annotations:
       summary: Notifications of buckets were lost
-      description: A shard's outbox was full, and its longest queue has lost its oldest events. The application behind that webhook never hears of those changes.
+      description: A full outbox lost its oldest events, or another owner took the name of a bucket that had some. The application behind that webhook never hears of those changes.
       command: dwctl metrics query dwd.notifying.dropped --by node
       runbook: docs/notifications.md
 - name: 'dwd: jobs, backups and drills'

@@ -25,8 +25,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.notifying.disk_room import DiskRoom
-from dwd.notifying.outboxes import CALL_SECONDS, Outboxes, subscriptions
-from dwd.observability.metrics import Audience, counter, gauge
+from dwd.notifying.outboxes import CALL_SECONDS, DROPPED, Outboxes, subscriptions
+from dwd.observability.metrics import Audience, gauge
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 from dwd.settings.declaration import Setting
@@ -51,7 +51,6 @@ _BACKLOG = gauge(
 _FULLNESS = gauge(
     "dwd.notifying.fullness", "The share of its bound that the fullest outbox led here takes", needed_by=Audience.OWNERS
 )
-_DROPPED = counter("dwd.notifying.dropped", "Events that a full outbox lost", "{event}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 
@@ -128,7 +127,7 @@ class OutboxWorker:
         limit = min(PAGE_MAX, ceil(excess * longest.events / longest.size_bytes))
         command = RemoveEvents(bucket=longest.bucket, webhook=longest.webhook, position=INTEGER_MAX, limit=limit)
         dropped = (await self._meta.shard(group, command, deadline=self._soon())).count
-        _DROPPED.add(dropped)
+        DROPPED.add(dropped)
         remote = longest.webhook.partition("/")[0]
         _log.error("a full outbox has lost events", group=group, bucket=longest.bucket, remote=remote, events=dropped)
         return True

@@ -17,6 +17,7 @@ from dwd.observability.metrics import Audience, counter
 CALL_SECONDS = 10.0
 
 TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
+DROPPED = counter("dwd.notifying.dropped", "Events that an outbox lost", "{event}", needed_by=Audience.OWNERS)
 _log = structlog.get_logger("dwd.notifying")
 
 

@@ -13,7 +13,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, stamp_ms
 from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
@@ -21,7 +21,7 @@ from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
 from dwd.notifying.backoff import Pause, next_pause
 from dwd.notifying.core.records import ObjectEvent, message
 from dwd.notifying.feed_sender import FeedSender
-from dwd.notifying.outboxes import CALL_SECONDS, TOLD
+from dwd.notifying.outboxes import CALL_SECONDS, DROPPED, TOLD
 from dwd.notifying.webhook import Poster, Webhook
 
 MESSAGE_EVENTS_MAX = 200
@@ -29,6 +29,8 @@ TURN_SECONDS = 5.0
 """After so long the other webhooks may go on: a slow one gets the rest of its queues in its next turn."""
 SMALLER_SECONDS = 300.0
 """Messages stay smaller for so long after an answer 413."""
+SKEW_MS_MAX = 60_000
+"""Control dates a bucket and a shard its events, so closer times do not prove which came first."""
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
 """One event may be the cause of these answers, so they pause its queue and not the whole webhook."""
 
@@ -78,25 +80,28 @@ class Sender:
     async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
         """Empties the queues of a webhook that fails, where their bucket names it no more.
 
-        The events of a deleted bucket stay as long as the remote does.
+        The events of a deleted bucket stay as long as the remote does, also when its name is used again.
         """
         for group, bucket in queues:
-            if self._is_wanted(bucket, remote_exists=remote_exists):
+            if await self._is_wanted(group, bucket, remote_exists=remote_exists):
                 continue
             end = (self._meta.position(group) + 1) << ORDINAL_BITS
             await self._meta.refresh_view(deadline=self._soon())  # the shard may have got new rules before this node
-            if not self._is_wanted(bucket, remote_exists=remote_exists):
+            if not await self._is_wanted(group, bucket, remote_exists=remote_exists):
                 _log.warning("events are discarded: their webhook fails, and no rule names it", bucket=bucket)
                 command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
                 while (await self._meta.shard(group, command, deadline=self._soon())).count == command.limit:
                     continue
 
-    def _is_wanted(self, bucket: str, *, remote_exists: bool) -> bool:
-        if self._meta.view.bucket(bucket) is None:
+    async def _is_wanted(self, group: GroupId, bucket: str, *, remote_exists: bool) -> bool:
+        view = self._meta.view
+        if (row := view.bucket(bucket)) is None:
             return remote_exists
-        return any(
-            rule.webhook == self._name for rule in decode_rules(self._meta.view.documents(bucket).get(KIND, b""))
-        )
+        if any(rule.webhook == self._name for rule in decode_rules(view.documents(bucket).get(KIND, b""))):
+            return True
+        query = PeekQueue(bucket=bucket, webhook=self._name, limit=1)
+        head = await self._meta.read_group(group, query, deadline=self._soon())
+        return remote_exists and any(one.stamp < row.created for one in head.events)
 
     async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
         now, pause = self._clock.monotonic(), self._pauses.get((group, bucket))
@@ -111,9 +116,9 @@ class Sender:
             ObjectEvent(bucket, one.key, one.position >> ORDINAL_BITS, one.stamp, decode_details(one.details))
             for one in head.events
         ]
-        if len(self._of_present_owner(bucket, events)) < len(events):
+        if len(self._permitted(bucket, events)) < len(events):
             await self._meta.refresh_view(deadline=self._soon())
-            events = self._of_present_owner(bucket, events)
+            events = self._permitted(bucket, events)
         try:
             if events:
                 await self._poster.post(webhook, message(events, self._region))
@@ -127,15 +132,20 @@ class Sender:
             raise
         self._pauses.pop((group, bucket), None)
         TOLD.add(len(events))
+        if withheld := len(head.events) - len(events):
+            DROPPED.add(withheld)
+            _log.error("events are dropped: they may be those of the name's new owner", bucket=bucket, events=withheld)
         last = head.events[-1]
         command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
         await self._meta.shard(group, command, deadline=self._soon())
         return head.more
 
-    def _of_present_owner(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
+    def _permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
         """A shard may keep the rules of a former owner for a moment, who must not hear of the new owner's objects."""
-        row = self._meta.view.bucket(bucket)
-        return events if row is None else [one for one in events if one.details.owner == row.owner]
+        if (row := self._meta.view.bucket(bucket)) is None:
+            return events
+        earlier_unix_ms = stamp_ms(row.created) - SKEW_MS_MAX
+        return [one for one in events if one.details.owner == row.owner or stamp_ms(one.stamp) < earlier_unix_ms]
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -14,6 +14,7 @@ import pytest
 
 from dwd.audit.core.space import reserve_of
 from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import stamp_ms, stamp_of
 from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
@@ -27,6 +28,7 @@ from dwd.meta.core.shard.outbox.commands import ListQueues, SetSubscription
 from dwd.meta.core.shard.outbox.rows import ObjectChange, decode_details, encode_details
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.notifying.outbox_worker import OUTBOX_BYTES_MAX
+from dwd.notifying.sender import SKEW_MS_MAX
 from dwd.notifying.webhook import Webhook
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.restore import restoring
@@ -263,7 +265,17 @@ async def test_events_outlive_their_bucket_and_rules_do_not(node: ObjectNode) ->
     await fail_once(node)
     await node.service.create_bucket(ADMIN, "bkt", deadline=soon())
     await put(node, "new")
+    await fail_once(node)
     assert (await delivered(node)).names() == [(PUT, "k"), (DELETE, "k")]
+
+
+@pytest.mark.parametrize(("later_ms", "told"), [(2 * SKEW_MS_MAX, 1), (1, 0)])
+async def test_events_are_told_or_counted_when_another_owner_takes_the_name(node, later_ms, told) -> None:
+    await put(node, "k")
+    row = node.meta.view.bucket("bkt")
+    taken = replace(row, owner="another", created=stamp_of(stamp_ms(row.created) + later_ms))
+    with patch.object(node.meta.view, "bucket", return_value=taken), patch("dwd.notifying.sender.DROPPED") as dropped:
+        assert (len((await delivered(node)).told), dropped.add.call_count) == (told, 1 - told)
 
 
 async def test_shard_ends_up_with_the_rules_of_control(node: ObjectNode) -> None:
