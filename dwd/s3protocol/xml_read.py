@@ -29,7 +29,7 @@ RUN_BYTES_MAX = 16 * KIB
 """Between two "<": a tag with its attributes and the text behind it. A key of 1,024 characters needs 10 KiB at most."""
 SLICE_BYTES = 4 * KIB
 """What is parsed in one piece: a thousand elements at most."""
-_PROLOG = re.compile(rb"(?:\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
+_PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
 """Matches up to the root unless a DOCTYPE comes first. Anywhere else a DOCTYPE is not well-formed."""
 
 

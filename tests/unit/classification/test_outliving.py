@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from dwd.base.classification import (
     CLASSIFICATION,
     RECORDS_VERSION,
@@ -109,9 +107,8 @@ async def test_each_end_is_in_the_audit_trail_once(node: ObjectNode) -> None:
     ]
 
 
-async def test_what_version_18_kept_comes_over_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.twins.object_node.NEWEST", RECORDS_VERSION - 1)
-    async with object_node(tmp_path) as node:
+async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
+    async with object_node(tmp_path, version=RECORDS_VERSION - 1) as node:
         for bucket in ("bkt", "brief"):
             await classified(node, bucket)
         await hold(node, "phi")

@@ -184,12 +184,12 @@ async def test_a_copy_is_refused_when_its_source_was_stored_anew_under_another_k
     await put(node, "from", LARGE)
     propose, done = node.meta.keyed, False
 
-    async def late(command, *, deadline, once):  # type: ignore[no-untyped-def]
+    async def late(command, **options):  # type: ignore[no-untyped-def]
         nonlocal done
         if type(command).__name__ == "CopyInsideShard" and not done:
             done = True
             await put(node, "from", LARGE)
-        return await propose(command, deadline=deadline, once=once)
+        return await propose(command, **options)
 
     node.meta.keyed = late  # type: ignore[method-assign]
     source = CopySource(bucket="bkt", key="from")

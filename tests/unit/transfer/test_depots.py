@@ -106,10 +106,10 @@ async def test_copy_is_refused_when_a_rule_moves_its_source_meanwhile(
     await tiered.service.set_document(ADMIN, "bkt", LIFECYCLE, encode_rules(Rules(rules=(rule,))), deadline=soon())
     propose = tiered.node.meta.keyed
 
-    async def late(command: Any, *, deadline: float, once: Any) -> Receipt:
+    async def late(command: Any, **options: Any) -> Receipt:
         if isinstance(command, CopyInsideShard):
             await finish(LifecycleWorker(meta=tiered.node.meta, clock=Later()))
-        return await propose(command, deadline=deadline, once=once)
+        return await propose(command, **options)
 
     monkeypatch.setattr(tiered.node.meta, "keyed", late)
     with pytest.raises(Conflict, match="changed meanwhile"):
