@@ -28,7 +28,7 @@ from dwd.observability import metrics
 from dwd.observability.exposition import Form
 from perf.aims import KIB
 from perf.cluster import Cluster
-from perf.cost import Kind, System, measure
+from perf.cost import BUCKET, Kind, System, measure
 from perf.meter import Meter
 from tests.twins.collector import collecting
 from tests.twins.rest import rest
@@ -123,6 +123,7 @@ def puts(options: argparse.Namespace) -> bool:
             )
             ending.callback(cluster.down)
             clusters.append(cluster)
+            cluster.make_bucket(BUCKET)
             systems.append(System(cluster, folder))
         idle = rest_together(systems)
         idle_mib = [cluster.memory().now_mib for cluster in clusters]

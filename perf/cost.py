@@ -7,15 +7,16 @@ rounds is shown: what else runs on the machine can only add to it. Counts and sh
 `--against TREE` does the same with the code of another tree, rounds of both in turn. It is the way to find what became
 dearer: `--functions 30` lists the Python functions whose calls differ most.
 
-`--notifications` compares a cluster whose bucket sends every event to a webhook with one that has no rules. Each timed
-round includes the delivery of its events. The last of them wait up to a second, in which only that cluster is charged
-for its heartbeats. So these rounds are longer.
+`--notifications` compares rounds in which the bucket sends every event to a webhook with rounds without rules. Both use
+one cluster, so they have the same leaders. A round includes the delivery of its events. The last of them wait up to a
+second, in which only that round is charged for heartbeats. So these rounds are longer.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import itertools
 import os
 import shutil
 import sys
@@ -24,7 +25,9 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
+from statistics import median
 
 from rich import box
 from rich.console import Console
@@ -48,6 +51,7 @@ PUT_BYTES_MAX = 192 * MIB
 IDLE_SECONDS, WARM_SECONDS, FLAME_SECONDS, STORE_SECONDS_MAX = 2.0, 0.3, 3.0, 120.0
 IDLE_ROUNDS = 15
 """A new cluster is busy for some seconds. Taking that off as idle use would favour the one that started last."""
+_ROUNDS = itertools.count(1)
 WIDTH_IN_FILES = 170
 COUNTED = ("tasks", "timers", "hand-overs", "messages", "system calls", "fsyncs", "SQL", "page faults")
 MOVED = {"bytes sent": "KiB sent", "bytes read or written": "KiB r/w"}
@@ -104,10 +108,7 @@ class System:
         self._cluster, self._folder = cluster, folder
         self._meter = Meter(dict(zip(cluster.names, cluster.pids, strict=True)), folder)
         self._rests: list[Used] = []
-        self._round = 0
-        cluster.make_bucket(BUCKET)
-        if receiver:
-            receiver.subscribe(cluster, BUCKET, prefix="round-")
+        self._rules = partial(receiver.subscribed, cluster, BUCKET) if receiver else contextlib.nullcontext
 
     @contextlib.contextmanager
     def resting(self) -> Iterator[Used]:
@@ -133,10 +134,11 @@ class System:
             self._cluster.load(
                 BUCKET, "put", kind.size, concurrency=kind.concurrency, seconds=STORE_SECONDS_MAX, count=kind.stored
             )
-        self._load(replace(kind, seconds=WARM_SECONDS))
+        with self._rules():
+            self._load(replace(kind, seconds=WARM_SECONDS))
 
     def time(self, kind: Kind, cost: Cost) -> None:
-        with self._meter.timed() as used:
+        with self._rules(), self._meter.timed() as used:
             operations = self._load(kind)
         threads: dict[str, float] = {}
         for (node, thread), seconds in used.without(self.idle).seconds.items():
@@ -145,14 +147,18 @@ class System:
         cost.rounds.append(threads)
 
     def count(self, kind: Kind, cost: Cost) -> None:
-        with profilers.traced(self._cluster.pids, self._folder) as traced, self._meter.counted() as counted:
+        with (
+            self._rules(),
+            profilers.traced(self._cluster.pids, self._folder) as traced,
+            self._meter.counted() as counted,
+        ):
             operations = self._load(kind)
         cost.counts = {name: count / operations for name, count in {**counted, **traced}.items()}
-        with profilers.sampled(self._cluster.pids, self._folder) as cost.samples:
+        with self._rules(), profilers.sampled(self._cluster.pids, self._folder) as cost.samples:
             self._load(replace(kind, seconds=kind.seconds / 2))
 
     def profile(self, kind: Kind, cost: Cost) -> None:
-        with self._meter.profiled() as calls:
+        with self._rules(), self._meter.profiled() as calls:
             operations = self._load(kind)
         cost.calls = {name: count / operations for name, count in calls.items()}
 
@@ -161,16 +167,15 @@ class System:
         folder.mkdir(parents=True, exist_ok=True)
         stem = f"{kind.verb}-{size_name(kind.size).replace(' ', '')}"
         roles = zip(self._cluster.pids, ("gateway", "other"), strict=False)
-        with profilers.flames({pid: folder / f"{stem}-{role}.svg" for pid, role in roles}):
+        with self._rules(), profilers.flames({pid: folder / f"{stem}-{role}.svg" for pid, role in roles}):
             self._load(replace(kind, seconds=FLAME_SECONDS))
 
     def _load(self, kind: Kind) -> int:
         """Run a round, and return its operations. Exits with the daemons' warnings when one of them fails."""
-        self._round += 1
         reads = kind.verb == "get"
         result = self._cluster.ask(
             bucket=BUCKET,
-            prefix=f"{kind.size}" if reads else f"round-{self._round}",
+            prefix=f"{kind.size}" if reads else f"round-{next(_ROUNDS)}",
             verb=kind.verb,
             size=kind.size,
             concurrency=kind.concurrency,
@@ -237,6 +242,12 @@ def details(title: str, columns: dict[str, dict[str, float]], limit: int) -> Tab
     return table
 
 
+def compared(first: Cost, second: Cost) -> str:
+    """Describes the ratios of neighbouring rounds. Their range shows how far the machine's noise reaches."""
+    ratios = [sum(one.values()) / sum(two.values()) for one, two in zip(first.rounds, second.rounds, strict=True)]
+    return f"{first.system} to {second.system}: median {median(ratios):.2f}, {min(ratios):.2f} to {max(ratios):.2f}"
+
+
 def _options(arguments: Iterable[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--against", type=Path, help="another tree of this project, measured beside this one")
@@ -267,15 +278,17 @@ def main(arguments: Iterable[str] | None = None) -> None:
     with tempfile.TemporaryDirectory(prefix="dwd-cost-") as scratch, contextlib.ExitStack() as ending:
         systems: list[System] = []
         other = options.against.resolve() if options.against else None
-        for root in (None, other) if other or options.notifications else (None,):
+        for root in (None, other) if other else (None,):
             folder = Path(scratch, f"{len(systems)}")
             environment = Meter.environment(folder)
             cluster = Cluster.up(
                 folder / "dwd", nodes=options.nodes, profile=profile, root=root, environment=environment
             )
             ending.callback(cluster.down)
-            receiver = ending.enter_context(receiving()) if options.notifications and not systems else None
-            systems.append(System(cluster, folder, receiver))
+            cluster.make_bucket(BUCKET)
+            if options.notifications and not systems:
+                systems.append(System(cluster, folder, ending.enter_context(receiving(cluster))))
+            systems.append(System(cluster, folder))
         for _ in range(IDLE_ROUNDS):
             with contextlib.ExitStack() as resting:
                 for system in systems:
@@ -290,6 +303,8 @@ def main(arguments: Iterable[str] | None = None) -> None:
             for verb in options.verbs:
                 kind = Kind(verb=verb, size=size, concurrency=concurrency, seconds=options.seconds)
                 costs = measured[kind] = measure(systems, kind, options)
+                for cost in costs[1:]:
+                    console.print(f"{kind.name}, {compared(costs[0], cost)}")
                 if options.threads:
                     console.print(details(f"{kind.name}: ms", {c.system: c.threads for c in costs}, options.threads))
                 if options.functions:

@@ -22,17 +22,14 @@ class Receiver(ThreadingHTTPServer):
         self.owed = 0
         self.changed = threading.Condition()
 
-    def subscribe(self, cluster: Cluster, bucket: str, *, prefix: str) -> None:
-        endpoint = f"http://127.0.0.1:{self.server_port}"
-        dwctl(cluster.folder, "remote", "add", "hook", "--endpoint", endpoint, "--node-environment")
-        rule = {
-            "QueueArn": "arn:dwd:webhook:::hook",
-            "Events": ["s3:ObjectCreated:*"],
-            "Filter": {"Key": {"FilterRules": [{"Name": "prefix", "Value": prefix}]}},
-        }
-        cluster.client().put_bucket_notification_configuration(
-            Bucket=bucket, NotificationConfiguration={"QueueConfigurations": [rule]}
-        )
+    @contextmanager
+    def subscribed(self, cluster: Cluster, bucket: str) -> Iterator[None]:
+        """Gives the bucket a rule for the time of the block."""
+        configure = cluster.client().put_bucket_notification_configuration
+        rule = {"QueueArn": "arn:dwd:webhook:::hook", "Events": ["s3:ObjectCreated:*"]}
+        configure(Bucket=bucket, NotificationConfiguration={"QueueConfigurations": [rule]})
+        yield
+        configure(Bucket=bucket, NotificationConfiguration={})
 
     def expect(self, events: int) -> None:
         """Waits for so many more events, and exits if they do not come."""
@@ -55,8 +52,10 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def receiving() -> Iterator[Receiver]:
+def receiving(cluster: Cluster) -> Iterator[Receiver]:
     with Receiver() as receiver:
+        endpoint = f"http://127.0.0.1:{receiver.server_port}"
+        dwctl(cluster.folder, "remote", "add", "hook", "--endpoint", endpoint, "--node-environment")
         threading.Thread(target=receiver.serve_forever, daemon=True).start()
         try:
             yield receiver
