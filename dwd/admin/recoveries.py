@@ -57,7 +57,7 @@ def audit_gap(order: Order) -> Act | None:
     detail = (
         "the recovery of a lost quorum may have lost the newest audit records, whose numbers are then given again"
         if plan.chosen
-        else "no replica of the audit trail is left, so unsealed records are lost; `dwctl audit restart` begins anew"
+        else "no replica of the audit trail is left, so unsealed records are lost; run `dwctl audit restart`"
     )
     return Act(
         at_ms=order.ordered_unix_ms,

@@ -178,7 +178,7 @@ def _decode(value: bytes) -> tuple[LogIndex, Stamp]:
 
 
 def _is_due(change: Change, told: Stamp, recorded: Subscription | None) -> bool:
-    """What was `told` and then only described anew is no event. What the outbox has recorded is sent from there."""
+    """A change of headers alone, after `told`, is no event. What the outbox has recorded is sent from there."""
     if recorded is not None and change.changed > recorded.since_index and change.stamp > recorded.since_stamp:
         return False
     return change.deleted or change.stamp > told

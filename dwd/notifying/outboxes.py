@@ -42,7 +42,7 @@ class Outboxes:
         return {group: queues for group, (_, queues) in self._known.items()}
 
     async def queues_of(self, group: GroupId) -> list[EventQueue]:
-        """Reads the queues of one shard anew."""
+        """Reads the queues of one shard, without the cache."""
         found, query = list[EventQueue](), ListQueues()
         while True:
             page = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + CALL_SECONDS)
