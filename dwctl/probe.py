@@ -10,8 +10,10 @@ from __future__ import annotations
 import socket
 import ssl
 import tempfile
+import threading
 from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
 
@@ -22,7 +24,7 @@ from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailab
 ADDRESSES_MAX = 8
 """Probed side by side; more would not tell more."""
 STEP_SECONDS = 1.5
-"""The deadline of each step of one probe: connecting, the handshake, the first bytes, plain HTTP."""
+"""The deadline of each step of one probe: resolving, connecting, the handshake, the first bytes, plain HTTP."""
 RUNNING = (
     "see whether the daemons run: `dwctl dev status` or `systemctl status dwd`; if the nodes have other addresses now: "
     "`dwctl context find HOST:PORT`"
@@ -62,11 +64,13 @@ def explain(addresses: Sequence[str], papers: Papers) -> DwError:
 
 
 def probe(address: str, papers: Papers, pair: str) -> Finding:
-    """Look at one port; `pair` is a file with the operator's key and certificate. Takes at most four STEP_SECONDS."""
+    """Look at one port; `pair` is a file with the operator's key and certificate."""
     try:
         connected = _connect(address)
     except TimeoutError:
         return _silent(address, "does not answer")
+    except socket.gaierror as error:
+        return _silent(address, str(error.strerror))
     except OSError as error:
         return _silent(address, f"refuses: {error.strerror or error}")
     theirs: bytes | None = None
@@ -191,12 +195,30 @@ def _report(found: Iterable[Finding]) -> DwError:
 
 def _connect(address: str) -> socket.socket:
     host, _, port = address.rpartition(":")
+    if not port.isdecimal():
+        raise OSError(f"not an address: {address!r}")
+    *others, last = _resolve(host.strip("[]"))
+    for one in others:
+        with suppress(OSError):
+            return socket.create_connection((one, int(port)), timeout=STEP_SECONDS)
+    return socket.create_connection((last, int(port)), timeout=STEP_SECONDS)
+
+
+def _resolve(host: str) -> list[str]:
+    """The system's resolver takes no deadline, so it runs in a thread that the process does not wait for."""
+    answer = Future[list[str]]()
+
+    def ask() -> None:
+        try:
+            answer.set_result([str(one[4][0]) for one in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
+        except (OSError, ValueError) as error:
+            answer.set_exception(socket.gaierror(0, f"was not resolved: {getattr(error, 'strerror', error)}"))
+
+    threading.Thread(target=ask, daemon=True).start()
     try:
-        made = socket.create_connection((host.strip("[]"), int(port)), timeout=STEP_SECONDS)
-    except ValueError as error:
-        raise OSError(f"not an address: {address!r}") from error
-    made.settimeout(STEP_SECONDS)
-    return made
+        return answer.result(STEP_SECONDS)[:ADDRESSES_MAX]
+    except TimeoutError:
+        raise socket.gaierror(0, "was not resolved in time") from None
 
 
 def _private(path: str, flags: int) -> int:

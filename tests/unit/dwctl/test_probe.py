@@ -1,0 +1,16 @@
+"""Finding out why no node answers has a deadline of its own."""
+
+import socket
+import threading
+
+from dwctl import probe
+
+
+def test_probe_gives_up_on_a_silent_name_server(monkeypatch):
+    over = threading.Event()
+    monkeypatch.setattr(probe, "STEP_SECONDS", 0.01)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: over.wait(5) and [])
+    try:
+        assert "was not resolved in time" in probe.probe("node.invalid:7400", None, "").told
+    finally:
+        over.set()
