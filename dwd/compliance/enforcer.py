@@ -21,6 +21,7 @@ from dwd.doors.request import OF_OBJECTS, Door, Effect, Request
 from dwd.meta.client import MetaClient
 from dwd.meta.records import CALL_SECONDS
 from dwd.observability.metrics import Audience, counter
+from dwd.s3protocol.checksums import KIND_OF_HEADER
 
 TLS_VERSIONS = frozenset({"1.2", "1.3"})
 _WITH_SESSIONS = frozenset({Door.GRPC, Door.REST})
@@ -40,12 +41,9 @@ _PRESENCE = "Admin/StatObject"
 """With it a runbook sees that a restore has worked."""
 _BEYOND_ITS_KEY = "Admin/ListNeighbours"
 _UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
-_DIGESTS = (
-    "content-md5",
-    "content-digest",
-    "x-amz-trailer",
-    *(f"x-amz-checksum-{family}" for family in ("crc", "md5", "sha", "xxhash")),
-)
+_S3_DIGESTS = ("content-md5", "x-amz-trailer", *KIND_OF_HEADER)
+_REST_DIGESTS = ("content-md5", "content-digest")
+"""The headers that each API verifies against the body."""
 _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
 
 _REFUSED = counter(
@@ -166,6 +164,7 @@ def _require_digest(request: Request, guard: Guard) -> None:
     if CheckId.VALIDATION not in guard or request.action not in _UPLOADS:
         return
     payload = request.headers.get("x-amz-content-sha256", "UNSIGNED") if request.door is Door.S3 else "UNSIGNED"
-    if "UNSIGNED" in payload and not any(name.startswith(_DIGESTS) for name in request.headers):
+    verified = _S3_DIGESTS if request.door is Door.S3 else _REST_DIGESTS
+    if "UNSIGNED" in payload and not any(request.headers.get(name, "").strip() for name in verified):
         hint = "send Content-MD5 or x-amz-checksum-*, or sign the payload; to the REST API, send Content-Digest"
         raise refusal(CheckId.VALIDATION, guard[CheckId.VALIDATION], "an upload needs a checksum", hint=hint)

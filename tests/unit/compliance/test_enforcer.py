@@ -67,6 +67,17 @@ async def test_write_needs_encryption_and_a_checksum_and_no_bucket_opts_out(clin
         {"x-amz-content-sha256": "ab"},
     ):
         assert not await clinic.refused(by_jane(Effect.WRITE, action="PutObject", headers=unsigned | said))
+    assert not await clinic.refused(
+        by_jane(Effect.WRITE, door=Door.REST, action="put_blob", headers={"content-digest": "x"})
+    )
+    for door, never_verified in (
+        (Door.S3, {"content-digest": "x"}),
+        (Door.S3, {"x-amz-checksum-sha3": "x"}),
+        (Door.S3, {"x-amz-trailer": ""}),
+        (Door.REST, {"x-amz-checksum-crc32": "x"}),
+    ):
+        request = by_jane(Effect.WRITE, door=door, action="PutObject", headers=unsigned | never_verified)
+        assert await clinic.refused(request) == CheckId.VALIDATION
 
 
 async def test_stranger_who_writes_to_invented_buckets_asks_nothing_of_control(
