@@ -69,10 +69,9 @@ def probe(address: str, papers: Papers, pair: str) -> Finding:
         connected = _connect(address)
     except TimeoutError:
         return _silent(address, "does not answer")
-    except socket.gaierror as error:
-        return _silent(address, str(error.strerror))
     except OSError as error:
-        return _silent(address, f"refuses: {error.strerror or error}")
+        verb = "cannot be resolved" if isinstance(error, socket.gaierror) else "refuses"
+        return _silent(address, f"{verb}: {error.strerror or error}")
     theirs: bytes | None = None
     try:
         with connected, _context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as spoken:
@@ -212,13 +211,13 @@ def _resolve(host: str) -> list[str]:
         try:
             answer.set_result([str(one[4][0]) for one in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
         except (OSError, ValueError) as error:
-            answer.set_exception(socket.gaierror(0, f"was not resolved: {getattr(error, 'strerror', error)}"))
+            answer.set_exception(socket.gaierror(0, getattr(error, "strerror", "this is no host name")))
 
     threading.Thread(target=ask, daemon=True).start()
     try:
         return answer.result(STEP_SECONDS)[:ADDRESSES_MAX]
     except TimeoutError:
-        raise socket.gaierror(0, "was not resolved in time") from None
+        raise socket.gaierror(0, "the name server does not answer") from None
 
 
 def _private(path: str, flags: int) -> int:
