@@ -1,0 +1,71 @@
+"""Escapes users' text for people and for shells. `docs/design/escaping.md` names the escaper of every other output."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import unicodedata
+from collections.abc import Callable
+
+_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
+_BLANKS = re.compile(r"[\u034f\u115f\u1160\u17b4\u17b5\u3164\uffa0\ufe00-\ufe0f\U000e0100-\U000e01ef]")
+"""Python calls these characters printable, but they show nothing."""
+MODIFIERS = re.compile(r"[\u200c\u200d\ufe00-\ufe0f\U000e0100-\U000e01ef]")
+"""Joiners and variation selectors. Persian, Indic scripts and emoji need them, but after ASCII they only hide."""
+_BEYOND_ASCII = re.compile(r"[^ -~]")
+
+
+def code_points(text: str) -> str:
+    r"""Writes characters as Python does: `\n`, `\x1b`, `\u202e`."""
+    return text.encode("unicode_escape").decode()
+
+
+def visible(text: str, keep: str = "", escape: Callable[[str], str] = code_points) -> str:
+    """Escapes control characters, and those that hide or reorder text. Those to `keep` stay.
+
+    A second call changes nothing more, so a caller may escape a text early in order to measure it.
+    """
+    if text.isprintable() and (text.isascii() or not _BLANKS.search(text)):
+        return text
+    return _BEYOND_ASCII.sub(lambda one: one[0] if one[0] in keep or shows(text, one.start()) else escape(one[0]), text)
+
+
+def visible_lines(text: str) -> str:
+    """Escapes like `visible`, but keeps tabs and the ends of lines."""
+    return "\r\n".join(visible(part, keep="\n\t") for part in text.split("\r\n"))
+
+
+def visible_json(text: str) -> str:
+    """Escapes like `visible`, in such a way that JSON keeps its value."""
+    return visible(text, keep="\n", escape=lambda one: json.dumps(one)[1:-1])
+
+
+def shows(text: str, position: int) -> bool:
+    """Returns whether a reader sees the character at this position, or its effect on the one before it."""
+    one = text[position]
+    if MODIFIERS.match(one):
+        base = text[max(0, position - 2) : position].removesuffix("\ufe0f" if one == "\u200d" else "")[-1:]
+        return not base.isascii() and base.isprintable() and not _BLANKS.match(base)
+    return not _BLANKS.match(one) if one.isprintable() else unicodedata.category(one) == "Zs"
+
+
+def has_controls(text: str) -> bool:
+    """Returns whether the text holds a command to a terminal, other than a tab or a line feed."""
+    return _CONTROLS.search(text) is not None
+
+
+def shell_word(value: object) -> str:
+    """Quotes a key or a path for a command that a person will paste.
+
+    Source: POSIX.1-2024, "Dollar-Single-Quotes", which carry the characters that cannot be shown.
+    """
+    text = str(value)
+    if visible(text) == text:
+        return shlex.quote(text)
+    return "$'" + visible(text.replace("\\", "\\\\").replace("'", "\\'"), escape=_octal) + "'"
+
+
+def _octal(character: str) -> str:
+    errors = "surrogateescape" if "\udc80" <= character <= "\udcff" else "surrogatepass"
+    return "".join(f"\\{byte:03o}" for byte in character.encode(errors=errors))

@@ -1,0 +1,54 @@
+"""The escapers for people, shells and spreadsheets."""
+
+from __future__ import annotations
+
+import csv
+import io
+import json
+import os
+import subprocess
+from itertools import product
+
+import pytest
+
+from dwd.base.errors import NotFound
+from dwd.base.escaping import shell_word, visible, visible_json, visible_lines
+from dwd.base.exits import report
+from dwd.base.spreadsheets import guarded_csv
+
+HIDDEN = "\x00\t\n\r\x1b\x7f\x9b\xad\u061c\u200b\u200d\u2028\u202e\u2066\u3164\ufe0f\udcff\U000e0041"
+
+
+def test_character_that_shows_nothing_is_escaped() -> None:
+    for one in HIDDEN:
+        assert visible(f"a{one}b") == ascii(f"a{one}b")[1:-1]
+    assert visible("é\u200d\u200d") == "é\u200d\\u200d"
+    assert visible_lines("a\tb\r\nc\rd\n") == "a\tb\r\nc\\rd\n"
+    assert report(NotFound("x", "a\x1b", hint="b\x9b")) == "error: a\\x1b (x)\n  next: b\\x9b\n"
+
+
+@pytest.mark.parametrize("text", ["東京\u3000都", "می\u200cروم", "❤\ufe0f\u200d🔥", "क्\u200dष", "C:\\new"])
+def test_ordinary_text_stays(text: str) -> None:
+    assert visible(text) == text
+
+
+def test_escaped_json_keeps_its_value() -> None:
+    shown = visible_json(json.dumps(HIDDEN, ensure_ascii=False))
+    assert (json.loads(shown), shown.isascii()) == (HIDDEN, True)
+
+
+def test_shell_reads_each_word_back() -> None:
+    words = ["", "my files/*", "it's $HOME", "a\n'\\n1", "é\x1b1", "a" + HIDDEN[1:]]
+    line = " ".join(map(shell_word, words))
+    read = subprocess.run(["bash", "-c", f"printf '%s\\0' {line}"], capture_output=True, check=True).stdout
+    assert (os.fsdecode(read).split("\0")[:-1], line.isprintable()) == (words, True)
+
+
+def test_formulas_are_guarded_and_nothing_else_changes() -> None:
+    formulas = ["=1+1", "=5", "+A1", "-1+1", "@a", " =1", "\t=1", "\r\n=1", "\uff1d1", '="a"', "-5,1", "-5\n+1"]
+    others = ["-5", "-1.5e-7", "-inf", "-3%", "-", "", "a=1", "2026-01-01", "a,=1", "a\n=1", '"=1', "a;=1"]
+    for row in product(formulas + others, repeat=2):
+        csv.writer(line := io.StringIO()).writerow(row)
+        read = csv.reader(io.StringIO(guarded_csv(line.getvalue()), newline=""))
+        assert list(read) == [["'" * (cell in formulas) + cell for cell in row]]
+    assert guarded_csv('a;=1,,""\r\n') == '"a;=1",,""\r\n'
