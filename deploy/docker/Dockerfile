@@ -3,7 +3,14 @@
 # BASE is any Debian with Python 3.11 or newer as `python`. Name it by its digest to build the same image again.
 ARG BASE=docker.io/library/python:3.13-slim
 
-FROM $BASE AS build
+FROM $BASE AS system
+# Reports in PDF need these fonts for keys and names in other scripts. The styles that they never use are removed.
+RUN apt-get update -qq \
+ && apt-get install -y -qq --no-install-recommends fonts-noto-core fonts-noto-cjk fonts-symbola \
+ && find /usr/share/fonts -type f \( -name '*Bold*' -o -name '*Italic*' -o -name 'NotoSerifCJK*' \) -delete \
+ && apt-get clean && rm -rf /var/lib/apt/lists/*
+
+FROM system AS build
 WORKDIR /src
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PIP_ONLY_BINARY=:all:
 COPY requirements.lock pyproject.toml ./
@@ -21,7 +28,7 @@ RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /dis
 COPY tools/release/sbom.py ./
 RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 
-FROM $BASE
+FROM system
 # The base comes without the compiled form of Python's own library, and a read-only root could never keep it.
 RUN groupadd --gid 7400 dwd \
  && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \

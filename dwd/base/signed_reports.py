@@ -1,10 +1,14 @@
-"""Where the signature of a report stands: in the file's last line, which its readers pass over.
+"""Where the signature of a report stands: in a line at the file's end, which its readers pass over.
 
     JSON    "signature": "HEX"}
     HTML  <!-- signature HEX -->
-    PDF   % signature HEX %%EOF
+    PDF   % signature HEX
 
 The signed message is "dwd report 1 ", the format's name, a newline, and all bytes before the newline of that line.
+
+A PDF must end with "startxref", an offset and "%%EOF" (ISO 32000-1, 7.5.5), so its signature stands before these three
+lines. Its message is "dwd report 2 pdf", a newline, and the whole file without the signature's line. Releases 1.0 and
+1.1 ended a PDF with "% signature HEX %%EOF" and signed it like the other formats. Such files still verify.
 """
 
 from __future__ import annotations
@@ -19,6 +23,8 @@ FORMS = {
     "html": (b"\n<!-- signature ", b" -->\n"),
     "pdf": (b"\n% signature ", b" %%EOF\n"),
 }
+_PDF_END = b"\nstartxref\n"
+_PDF_SIGNATURE = re.compile(rb"([0-9a-f]{128})(\nstartxref\n[0-9]+\n%%EOF\n)")
 
 
 def with_signature(body: bytes, form: str, sign: Callable[[bytes], bytes]) -> bytes:
@@ -36,14 +42,20 @@ def signature_of(content: bytes) -> tuple[bytes, bytes]:
     for form, (before, after) in FORMS.items():
         body, _, rest = content.rpartition(before)
         if found := re.fullmatch(b"([0-9a-f]{128})" + re.escape(after), rest):
-            return bytes.fromhex(found[1].decode()), _message(form, body)
+            return bytes.fromhex(found[1].decode()), _message(form, body, version=1)
+        if form == "pdf" and (found := _PDF_SIGNATURE.fullmatch(rest)):
+            return bytes.fromhex(found[1].decode()), _message(form, body + found[2])
     raise Corrupt("report.unsigned", "the file does not end with a signature", hint="fetch it anew from the cluster")
 
 
 def _whole(body: bytes, form: str, signature: bytes) -> bytes:
     before, after = FORMS[form]
+    if form == "pdf":
+        end = body.rindex(_PDF_END)
+        body, after = body[:end], body[end:]
     return body + before + signature.hex().encode() + after
 
 
-def _message(form: str, body: bytes) -> bytes:
-    return f"dwd report 1 {form}\n".encode() + body
+def _message(form: str, body: bytes, version: int | None = None) -> bytes:
+    version = version or (2 if form == "pdf" else 1)
+    return f"dwd report {version} {form}\n".encode() + body

@@ -1,82 +1,137 @@
-"""Lays a report out as PDF. The same report always gives the same bytes.
+"""Lays a report out as PDF. The same report and the same installed fonts always give the same bytes.
 
-Hazard: paragraphs of reportlab are markup that can load files. All text goes through `_plain`.
+Hazard: paragraphs of reportlab are markup that can load files, so none is used.
 """
 
 from __future__ import annotations
 
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import partial
-from html import escape
 from io import BytesIO
-from typing import Any
+from itertools import zip_longest
+from typing import Any, cast
 
 from reportlab.graphics.shapes import Drawing, Rect
 from reportlab.lib.colors import HexColor
 from reportlab.lib.pagesizes import A4
-from reportlab.lib.styles import ParagraphStyle
-from reportlab.platypus import CondPageBreak, Paragraph, SimpleDocTemplate, Table
+from reportlab.platypus import CondPageBreak, Flowable, SimpleDocTemplate, Table
 
-from dwd.papers.sheet import INK, RULE, Section, Sheet, colour, visible
+from dwd.base.escaping import visible
+from dwd.papers.pdf.canvas import TextCanvas
+from dwd.papers.pdf.fonts import EM, SystemFonts
+from dwd.papers.pdf.typesetting import Line, lines_of, width_of
+from dwd.papers.sheet import INK, RULE, Section, Sheet, colour
 
 _MARGIN = 44
-_WIDTH = A4[0] - 2 * _MARGIN - 12
-_BODY = ParagraphStyle("body", fontName="Helvetica", fontSize=9, leading=11.5, textColor=HexColor(INK))
-_BOLD = ParagraphStyle("bold", _BODY, fontName="Helvetica-Bold")
-_HEADING = ParagraphStyle("heading", _BOLD, fontSize=12, leading=16, spaceBefore=13)
+_PADDING = 6
+_WIDTH = A4[0] - 2 * (_MARGIN + _PADDING)
 _OPENING = 160
 """A section begins on a new page unless so many points are left for its heading and its first rows."""
-_ROW_PART = 150
-"""A row is only divided between pages into parts of so many points or more."""
-_TITLE = ParagraphStyle("title", _BOLD, fontSize=19, leading=30)
+_ROW_LINES = 20
+"""A longer row is divided, so that a page can end within it. reportlab's own division fails for some heights."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Style:
+    font: str
+    size: float
+    leading: float
+    space_before: float = 0
+
+
+_BODY = _Style("Helvetica", 9, 11.5)
+_BOLD = _Style("Helvetica-Bold", 9, 11.5)
+_HEADING = _Style("Helvetica-Bold", 12, 16, 13)
+_TITLE = _Style("Helvetica-Bold", 19, 30)
+_FOOT = _Style("Helvetica", 7.5, 9)
 
 
 def as_pdf(sheet: Sheet) -> bytes:
-    title, stream = sheet.title, BytesIO()
-    story: list[Any] = [
-        Paragraph(f"{_plain(title)}: {_plain(sheet.verdict)}", _TITLE),
-        Paragraph(_plain(sheet.summary), _BODY),
-    ]
+    fonts, stream = SystemFonts(), BytesIO()
+    story: list[Any] = [_title(fonts, sheet), _text(fonts, sheet.summary, _BODY)]
     for section in sheet.filled():
-        story += [CondPageBreak(_OPENING), Paragraph(_plain(section.title), _HEADING)]
-        story += [*([Paragraph(_plain(section.note), _BODY)] if section.note else []), _table(section)]
+        story += [CondPageBreak(_OPENING), _text(fonts, section.title, _HEADING)]
+        story += [*([_text(fonts, section.note, _BODY)] if section.note else []), _table(fonts, section)]
     margins: dict[str, Any] = {f"{side}Margin": _MARGIN for side in ("left", "right", "top", "bottom")}
+    title = visible(sheet.title)
     document = SimpleDocTemplate(stream, pagesize=A4, title=title, author="dwd", invariant=True, **margins)
-    foot = partial(_foot, sheet.footer)
-    document.build(story, onFirstPage=foot, onLaterPages=foot)
+    foot = partial(_foot, fonts, sheet.footer)
+    document.build(story, onFirstPage=foot, onLaterPages=foot, canvasmaker=TextCanvas)
     return stream.getvalue()
 
 
-def _foot(text: str, canvas: Any, document: Any) -> None:
+class _Text(Flowable):
+    """Lines that are set already. Each is a list of parts, with the colour of each part."""
+
+    def __init__(self, lines: Sequence[list[tuple[Line, str]]], style: _Style, width: float) -> None:
+        super().__init__()
+        self._lines, self._style = lines, style
+        self.width, self.height, self.spaceBefore = width, len(lines) * style.leading, style.space_before
+
+    def split(self, _width: float, height: float) -> list[Flowable]:
+        count = min(int(height // self._style.leading), len(self._lines) - 1)
+        parts = (self._lines[:count], self._lines[count:]) if count > 0 else ()
+        return [_Text(part, self._style, self.width) for part in parts]
+
+    def parts(self) -> list[_Text]:
+        starts = range(0, len(self._lines), _ROW_LINES)
+        return [_Text(self._lines[start : start + _ROW_LINES], self._style, self.width) for start in starts]
+
+    def draw(self) -> None:
+        canvas, size = cast("TextCanvas", self.canv), self._style.size
+        for number, line in enumerate(self._lines):
+            x = 0.0
+            for part, ink in line:
+                canvas.setFillColor(HexColor(ink))
+                canvas.draw_line(part, x, self.height - size - number * self._style.leading, size)
+                x += width_of(part) * size / EM
+
+
+def _text(fonts: SystemFonts, text: str, style: _Style, width: float = _WIDTH) -> _Text:
+    lines = lines_of(text, style.font, fonts, width * EM / style.size)
+    return _Text([[(line, colour(text))] for line in lines], style, width)
+
+
+def _title(fonts: SystemFonts, sheet: Sheet) -> _Text:
+    room = _WIDTH * EM / _TITLE.size
+    lines = [[(line, INK)] for line in lines_of(f"{sheet.title}: ", _TITLE.font, fonts, room)]
+    for verdict in lines_of(sheet.verdict, _TITLE.font, fonts, room):
+        if sum(width_of(part) for part, _ in lines[-1]) + width_of(verdict) > room:
+            lines.append([])
+        lines[-1].append((verdict, colour(sheet.verdict)))
+    return _Text(lines, _TITLE, _WIDTH)
+
+
+def _foot(fonts: SystemFonts, text: str, canvas: Any, document: Any) -> None:
     if text:
-        canvas.setFont("Helvetica", 7.5)
-        canvas.drawString(_MARGIN + 6, _MARGIN / 2, _known(text))
-        canvas.drawRightString(_MARGIN + 6 + _WIDTH, _MARGIN / 2, f"Page {document.page}")
+        (line,) = lines_of(text.replace("\n", " "), _FOOT.font, fonts, math.inf)
+        canvas.draw_line(line, _MARGIN + _PADDING, _MARGIN / 2, _FOOT.size)
+        canvas.setFont(_FOOT.font, _FOOT.size)
+        canvas.drawRightString(_MARGIN + _PADDING + _WIDTH, _MARGIN / 2, f"Page {document.page}")
 
 
-def _table(section: Section) -> Any:
-    rows: list[list[Any]] = [[Paragraph(_plain(text), _BODY) for text in row] for row in section.rows]
+def _table(fonts: SystemFonts, section: Section) -> Any:
     widths = [_WIDTH * share / 100 for share in section.shares]
-    if section.bars:
-        widths.append(room := _WIDTH - sum(widths))
-        for row, bar in zip(rows, section.bars, strict=True):
-            paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
-            row.append(Drawing(room, 10, Rect(0, 0, room * bar.share, 8, **paint)) if bar.share else "")
-    head = [[Paragraph(_plain(text), _BOLD) for text in section.head]] if section.head else []
-    every = (0, 0), (-1, -1)
-    style: list[Any] = [
-        ("VALIGN", *every, "TOP"),
-        ("LEFTPADDING", *every, 0),
-        ("LINEBELOW", *every, 0.4, HexColor(RULE)),
-    ]
-    return Table([*head, *rows], colWidths=widths, style=style, repeatRows=len(head), splitInRow=_ROW_PART)
+    room = _WIDTH - sum(widths)
+    widths += [room] if section.bars else []
 
+    def cells(row: Sequence[str], style: _Style) -> list[list[Any]]:
+        return [_text(fonts, text, style, widths[column] - _PADDING).parts() for column, text in enumerate(row)]
 
-def _plain(text: str) -> str:
-    """Escapes markup, and keeps line breaks."""
-    lines = escape(_known(text)).replace("\n", "<br/>")
-    return f'<font color="{colour(text)}">{lines}</font>'
-
-
-def _known(text: str) -> str:
-    """Spells out the letters that the font lacks."""
-    return visible(text).encode("cp1252", "backslashreplace").decode("cp1252")
+    body = [cells(row, _BODY) for row in section.rows]
+    for row, bar in zip(body, section.bars, strict=bool(section.bars)):
+        paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
+        row.append([Drawing(room, 10, Rect(0, 0, room * bar.share, 8, **paint))] if bar.share else [])
+    head = [cells(section.head, _BOLD)] if section.head else []
+    style: list[Any] = [("VALIGN", (0, 0), (-1, -1), "TOP"), ("LEFTPADDING", (0, 0), (-1, -1), 0)]
+    rows: list[list[Any]] = []
+    for row in (*head, *body):
+        first = len(rows)
+        rows += map(list, zip_longest(*row, fillvalue=""))
+        last = len(rows) - 1
+        style.append(("LINEBELOW", (0, last), (-1, last), 0.4, HexColor(RULE)))
+        if last > first:
+            style += [("BOTTOMPADDING", (0, first), (-1, last - 1), 0), ("TOPPADDING", (0, first + 1), (-1, last), 0)]
+    return Table(rows, colWidths=widths, style=style, repeatRows=len(head))

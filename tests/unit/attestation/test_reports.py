@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
-import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from io import BytesIO
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from pypdf import PdfReader
 
 from dwd.attestation.core import judging
 from dwd.attestation.core.assessing import assessment_of, report_of
@@ -157,11 +157,10 @@ def test_html_has_every_control_and_the_notice_and_no_markup_of_names(framework:
 def test_pdf_shows_markup_as_text_and_the_notice_on_every_page() -> None:
     report = made({CheckId.TLS: [days(0, 100, State.VIOLATED, MARKUP * 60)]}, text=MARKUP)
     content = body_of(report, sheet_of(report, ""), "pdf", "")
-    pages = [zlib.decompress(base64.a85decode(one)) for one in re.findall(rb"\nstream\n(.*?)~>", content, re.DOTALL)]
+    pages = [page.extract_text() for page in PdfReader(BytesIO(content), strict=True).pages]
     assert len(pages) > 3
-    assert all(b"no attestation" in page for page in pages)
-    assert b"no/such.png" in pages[0]
-    assert rb"\\u6771" in pages[0]
+    assert all("no attestation" in page for page in pages)
+    assert "no/such.png" in pages[0]
 
 
 def test_file_and_message_of_a_report_are_the_same_document() -> None:

@@ -1,0 +1,1 @@
+"""Sets text of any script in a PDF."""

@@ -1,0 +1,60 @@
+"""Orders text that mixes directions, in a paragraph that runs from left to right.
+
+Explicit direction controls are shown as code points, so only the implicit rules apply, and no level exceeds 2.
+
+Source: Unicode Standard Annex 9. The comments give the numbers of its rules.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Callable, Sequence
+from itertools import groupby
+from typing import TypeVar
+
+BRACKET_DEPTH_MAX = 63
+_CLASSES = dict(zip(("L", "R", "AL", "EN", "AN", "ES", "ET", "CS", "NSM", "BN"), "LRAEN+$,mm", strict=True))
+"""One character for each class, so that the rules are regular expressions. A neutral is a space."""
+_CLOSING = {"(": ")", "[": "]", "{": "}"}
+
+Item = TypeVar("Item")
+
+
+def levels_of(text: str) -> list[int]:
+    """Returns the level of each character. An odd level runs from right to left."""
+    kinds = "L" + "".join(_CLASSES.get(unicodedata.bidirectional(one), " ") for one in text)
+    kinds = re.sub("(.)m+", lambda run: run[1] * len(run[0]), kinds)  # W1
+    kinds = re.sub("A[^LR]*", lambda run: run[0].replace("E", "N"), kinds).replace("A", "R")  # W2, W3
+    kinds = re.sub("(?<=N),(?=N)", "N", re.sub("(?<=E)[+,](?=E)", "E", kinds))  # W4
+    kinds = re.sub("[$E]+", lambda run: "E" * len(run[0]) if "E" in run[0] else run[0], kinds)  # W5
+    kinds = re.sub("L[^R]*", lambda run: run[0].replace("E", "L"), re.sub("[+$,]", " ", kinds))  # W6, W7
+    for start, end in _bracket_pairs(" " + text):  # N0
+        if inside := kinds[start:end].strip():
+            side = "L" if "L" in inside or kinds[:start].rstrip()[-1] == "L" else "R"
+            kinds = kinds[:start] + side + kinds[start + 1 : end] + side + kinds[end + 1 :]
+    kinds = re.sub("(?<=[REN]) +(?=[REN])", lambda run: "R" * len(run[0]), kinds)  # N1
+    return [{"R": 1, "E": 2, "N": 2}.get(one, 0) for one in kinds[1:]]  # N2, I1
+
+
+def in_visual_order(line: Sequence[Item], level_of: Callable[[Item], int]) -> list[Item]:
+    """Returns the items of one line from left to right (L2)."""
+    ordered: list[Item] = []
+    for _, span in groupby(line, lambda one: level_of(one) > 0):
+        runs = [list(run)[:: -1 if level % 2 else 1] for level, run in groupby(span, level_of)]
+        ordered += (one for run in reversed(runs) for one in run)
+    return ordered
+
+
+def _bracket_pairs(text: str) -> list[tuple[int, int]]:
+    pairs, awaited = [], ""
+    starts: list[int] = []
+    for position, one in enumerate(text):
+        if one in _CLOSING:
+            if len(starts) == BRACKET_DEPTH_MAX:
+                break
+            starts, awaited = [*starts, position], awaited + _CLOSING[one]
+        elif (depth := awaited.rfind(one)) >= 0:
+            pairs.append((starts[depth], position))
+            starts, awaited = starts[:depth], awaited[:depth]
+    return sorted(pairs)

@@ -1,0 +1,131 @@
+"""Finds a font of the system for a text, and shapes it with HarfBuzz. Lengths are thousandths of the font size."""
+
+from __future__ import annotations
+
+import os
+import re
+import unicodedata
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import groupby, islice, pairwise
+from pathlib import Path
+from typing import Any
+
+import uharfbuzz
+
+from dwd.base.escaping import MODIFIERS
+
+EM = 1_000
+FILES_MAX = 5_000
+_SUFFIXES = (".ttf", ".otf", ".ttc", ".otc")
+_UNSUITED = re.compile("bold|italic|oblique|light|thin|black|condensed|color|lastresort|nastaliq")
+"""Other styles, fonts without outlines, fonts of boxes, and fonts that are too tall for a line."""
+
+Point = tuple[float, float]
+
+
+@dataclass(frozen=True, slots=True)
+class Cluster:
+    """The smallest part of a text that can be drawn alone, such as a syllable. `outline` is a path of PDF."""
+
+    text: str
+    width: float
+    outline: str = ""
+
+
+def script_of(character: str) -> str:
+    """Returns the first word of the character's name. For a letter that is its script, such as "arabic"."""
+    return unicodedata.name(character, "").partition(" ")[0].lower()
+
+
+class SystemFonts:
+    """The fonts for one document. No file is read until a text needs one."""
+
+    def __init__(self) -> None:
+        self._opened: dict[Path, Any] = {}
+        self._ranked: dict[str, list[Path]] = {}
+        self._found: dict[str, Path | None] = {}
+
+    def font_for(self, text: str) -> Path | None:
+        """Returns a font that has all characters of the text. One that is named after their script comes first."""
+        if text not in self._found:
+            script, needed = script_of(text[0]), set(MODIFIERS.sub("", text))
+            if script not in self._ranked:
+                self._ranked[script] = sorted(self._files, key=lambda path: _rank(path.stem.lower(), script))
+            able = (path for path in self._ranked[script] if all(_draws(self._font(path), one) for one in needed))
+            self._found[text] = next(able, None)
+        return self._found[text]
+
+    def shaped(self, text: str, path: Path, *, right_to_left: bool) -> Iterator[Cluster]:
+        """Yields the clusters in the order of reading."""
+        font, buffer = self._font(path), uharfbuzz.Buffer()
+        buffer.add_codepoints([ord(one) for one in text])
+        buffer.direction, buffer.language = "rtl" if right_to_left else "ltr", "und"
+        buffer.guess_segment_properties()
+        uharfbuzz.shape(font, buffer, {"liga": False})
+        placed = zip(buffer.glyph_infos, buffer.glyph_positions, strict=True)
+        glyphs = {start: list(run) for start, run in groupby(placed, lambda one: one[0].cluster)}
+        for start, end in pairwise([*sorted(glyphs), len(text)]):
+            pen, width = _Pen(), 0
+            for glyph, position in glyphs[start]:
+                pen.draw(font, glyph.codepoint, (width + position.x_offset, position.y_offset))
+                width += position.x_advance
+            yield Cluster(text[start:end], width, "\n".join(pen.operations))
+
+    @cached_property
+    def _files(self) -> list[Path]:
+        """Source: XDG Base Directory Specification."""
+        own = os.environ.get("XDG_DATA_HOME") or f"{os.environ.get('HOME', '')}/.local/share"
+        shared = os.environ.get("XDG_DATA_DIRS") or "/usr/local/share:/usr/share"
+        found = (
+            Path(folder, name)
+            for root in filter(None, (own, *shared.split(":")))
+            for folder, _, names in os.walk(Path(root, "fonts"))
+            for name in names
+            if name.lower().endswith(_SUFFIXES) and not _UNSUITED.search(name.lower())
+        )
+        return sorted(islice(found, FILES_MAX))
+
+    def _font(self, path: Path) -> Any:
+        if path not in self._opened:
+            try:
+                blob = uharfbuzz.Blob.from_file_path(path)
+            except uharfbuzz.HarfBuzzError:  # a file that cannot be read counts as a font without characters
+                blob = uharfbuzz.Blob(b"")
+            self._opened[path] = uharfbuzz.Font(uharfbuzz.Face(blob))
+            self._opened[path].scale = (EM, EM)
+        return self._opened[path]
+
+
+def _rank(name: str, script: str) -> tuple[bool, bool, bool, int]:
+    return script not in name, not name.startswith("notosans"), "sans" not in name, len(name)
+
+
+def _draws(font: Any, character: str) -> bool:
+    if not (glyph := font.get_nominal_glyph(ord(character))):
+        return False
+    (pen := _Pen()).draw(font, glyph, (0, 0))
+    return bool(pen.operations) or character.isspace()
+
+
+class _Pen:
+    """Collects outlines as operations of PDF. HarfBuzz turns quadratic curves into cubic ones."""
+
+    def __init__(self) -> None:
+        self.operations: list[str] = []
+        self._origin: Point = (0, 0)
+
+    def draw(self, font: Any, glyph: int, origin: Point) -> None:
+        self._origin = origin
+        font.draw_glyph(glyph, _DRAWING, self)
+
+    def add(self, operator: str, *coordinates: float) -> None:
+        moved = (str(round(one + self._origin[at % 2])) for at, one in enumerate(coordinates))
+        self.operations.append(" ".join((*moved, operator)))
+
+
+_DRAWING = uharfbuzz.DrawFuncs()
+_DRAWING.set_move_to_func(lambda x, y, pen: pen.add("m", x, y))
+_DRAWING.set_line_to_func(lambda x, y, pen: pen.add("l", x, y))
+_DRAWING.set_cubic_to_func(lambda *given: given[-1].add("c", *given[:-1]))
