@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.invocation import current
 from dwd.base.documents import field_value
 from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import visible
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -31,7 +32,7 @@ class Withheld(Exception):
     def lines(self) -> Iterator[str]:
         yield f"would {self.would}"
         for name, value in self.details.items():
-            yield f"  {name}: {value if isinstance(value, str) else json.dumps(value)}"
+            yield f"  {name}: {visible(value) if isinstance(value, str) else json.dumps(value)}"
 
 
 def withhold(request: Message | Iterator[Message]) -> None:

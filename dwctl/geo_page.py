@@ -35,7 +35,7 @@ def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
     details = (Column(name="version", rank=2), Column(name="kind", rank=1), Column(name="age", is_number=True, rank=3))
     rows = (
         (
-            *(one.bucket, one.key if one.key.isprintable() else ascii(one.key)),
+            *(one.bucket, one.key),
             *(one.version, one.kind, format_duration(one.age_seconds)),
             *(one.region, one.state, one.why or "-"),
         )

@@ -31,6 +31,8 @@ class Invocation:
     """The shared options of one command line, and what has come of them so far."""
 
     form: Form = Form.PEOPLE
+    raw_csv: bool = False
+    """A program reads the CSV, so cells that begin like formulas stay as they are."""
     dry_run: bool = False
     """The verb has no dry run of its own, and is to stop before its first change."""
     plan: str = ""

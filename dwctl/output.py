@@ -1,10 +1,14 @@
 """The one sink for what commands print: tables for people, plain columns in pipes, JSON, YAML or CSV for scripts.
 
 Facts go to stdout, progress and errors to stderr, so that a pipe only ever carries the answer.
+
+Invariant: all that reaches a terminal is escaped here. What a program reads from a pipe is exact, but for the guard
+against formulas in CSV.
 """
 
 from __future__ import annotations
 
+import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -20,6 +24,7 @@ from dwctl.invocation import Form, current
 from dwctl.tables import Line, Table, laid_out, names, plain
 from dwctl.terminal import has_colours, styled, width_of
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
+from dwd.base.escaping import has_controls, visible, visible_lines
 from dwd.base.exits import report
 
 DOCUMENTS = frozenset({Form.JSON, Form.YAML})
@@ -48,14 +53,14 @@ class Output:
         return Output() if can_ask() else self
 
     def console(self) -> Console:
-        from rich.console import Console
+        from dwctl.rich_console import EscapingConsole
 
-        return Console(highlight=False)
+        return EscapingConsole()
 
     def messages(self) -> Console:
-        from rich.console import Console
+        from dwctl.rich_console import EscapingConsole
 
-        return Console(stderr=True, highlight=False)
+        return EscapingConsole(stderr=True)
 
     def value(self, document: Mapping[str, Any], human: str) -> None:
         """Prints one answer: `human` for people, the document for scripts."""
@@ -83,7 +88,7 @@ class Output:
             _print_csv([column.name for column in found.columns], found.rows)
         elif self.form is Form.QUIET:
             for name in names(found):
-                print_exact(name)
+                print_exact(visible(name) if sys.stdout.isatty() else name)
         elif not sys.stdout.isatty():
             print_exact("\n".join(plain(found)))
         elif found.rows:
@@ -94,7 +99,7 @@ class Output:
     def lines(self, lines: Iterable[Line]) -> None:
         """Prints lines for people that are laid out already, with their styles where the terminal has colours."""
         paint = styled if has_colours(sys.stdout) else lambda text, _style: text
-        print_exact("\n".join("".join(paint(*piece) for piece in line) for line in lines))
+        print_styled("\n".join("".join(paint(visible(text), style) for text, style in line) for line in lines))
 
     def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
         """Prints sentences, then tables. CSV and --quiet show the first table alone."""
@@ -135,7 +140,7 @@ class Output:
     def note(self, text: str) -> None:
         """Prints a remark on stderr. CSV gets it too, because rows cannot say that there are more of them."""
         if self.form in {Form.PEOPLE, Form.CSV}:
-            _tell(text + "\n")
+            tell(text + "\n")
 
     @contextmanager
     def steps(self) -> Iterator[Callable[[str], None]]:
@@ -143,10 +148,10 @@ class Output:
         if self.as_json or not sys.stderr.isatty():
             yield self.note
             return
-        from rich.markup import escape
+        from rich.text import Text
 
         with self.messages().status("starting") as status:
-            yield lambda text: status.update(escape(text))
+            yield lambda text: status.update(Text(visible(text)))
 
     def error(self, error: DwError) -> None:
         """What happened and what to do next, on stderr; as JSON too where scripts look."""
@@ -154,14 +159,14 @@ class Output:
             told = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
             sys.stderr.write(forms.json_line({"error": {**told, "fields": error.fields}}) + "\n")
         else:
-            _tell(report(error))
+            tell(report(error))
 
     def interrupted(self, message: str, hint: str = "", **fields: FieldValue) -> None:
         """Says after Ctrl-C what goes on without dwctl, and how to see it."""
         if self.form in DOCUMENTS:
             self.error(DwError("dwctl.interrupted", message, hint=hint, **fields))
         else:
-            _tell(f"\n{message}{'; ' if hint else ''}{hint}\n")
+            tell(f"\n{message}{'; ' if hint else ''}{hint}\n")
 
 
 def chosen_output() -> Output:
@@ -174,20 +179,31 @@ def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
     text = forms.csv_lines(rows if header == last else [header, *rows])
     last[:] = header
     if text:
-        print_exact(text)
+        print_csv(text + "\n")
 
 
-def _tell(text: str) -> None:
+def print_csv(records: str) -> None:
+    """Prints whole records with their line ends. They are guarded for spreadsheets, unless raw CSV was asked for."""
+    from dwd.base.spreadsheets import guarded_csv
+
+    print_exact(records if current().raw_csv else guarded_csv(records), end="")
+
+
+def tell(text: str) -> None:
+    """Prints on stderr, whatever the form."""
     sys.stderr.write(fitted(text, sys.stderr))
     sys.stderr.flush()
 
 
 def fitted(text: str, stream: TextIO) -> str:
-    """The text with long lines broken at words where a terminal would break them anywhere; as it is for pipes."""
+    """Escapes text for people, and on a terminal breaks long lines at words.
+
+    A pipe may end at a terminal, or in a file that is read again. There only text with control characters is escaped.
+    """
     if not stream.isatty():
-        return text
+        return visible_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
     width = width_of(stream)
-    return "".join(_fitted_line(line, width) for line in text.splitlines(keepends=True))
+    return "".join(_fitted_line(line, width) for line in visible_lines(text).splitlines(keepends=True))
 
 
 def _fitted_line(line: str, width: int) -> str:
@@ -215,14 +231,26 @@ def print_line(text: str) -> None:
 
 def print_exact(text: str, *, end: str = "\n") -> None:
     """Prints text that a program may read, or that is laid out already. No line of it is broken."""
+    print_styled(visible_lines(text) if sys.stdout.isatty() else text, end=end)
+
+
+def print_styled(text: str, *, end: str = "\n") -> None:
+    """Prints text with dwctl's own colour codes. It escapes nothing, so it is not for verbs."""
     sys.stdout.write(text + end)
     sys.stdout.flush()
 
 
-def print_bytes(data: bytes) -> None:
-    """Prints what is no text."""
-    sys.stdout.buffer.write(data)
-    sys.stdout.buffer.flush()
+def print_bytes(chunks: Iterable[bytes]) -> None:
+    """Prints the content of an object or a file: exactly into a pipe, and as escaped UTF-8 on a terminal."""
+    if not sys.stdout.isatty():
+        sys.stdout.buffer.writelines(chunks)
+        sys.stdout.buffer.flush()
+        return
+    held = ""  # a carriage return, whose line feed may be in the next chunk
+    for text in codecs.iterdecode(chunks, "utf-8", "backslashreplace"):
+        print_exact(held + text.removesuffix("\r"), end="")
+        held = "\r" if text.endswith("\r") else ""
+    print_exact(held, end="")
 
 
 def can_ask() -> bool:
@@ -247,11 +275,11 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
             hint="say --yes; --dry-run shows what would be done",
         )
     try:
-        _tell(f"{question}\nType {name} to go on: " if name else f"{question} [y/N] ")
+        tell(f"{question}\nType {visible(name)} to go on: " if name else f"{question} [y/N] ")
         answer = sys.stdin.readline().strip()
     except KeyboardInterrupt:
-        _tell("\nnothing was done\n")
+        tell("\nnothing was done\n")
         raise
-    if not (answer == name if name else answer.lower() in {"y", "yes"}):
+    if not (answer in {name, visible(name)} if name else answer.lower() in {"y", "yes"}):
         wanted = f"type {name}" if name else "answer y"
         raise SafetyRefused("dwctl.not_confirmed", "nothing was done", hint=f"{wanted}, or say --yes")

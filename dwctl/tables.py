@@ -8,6 +8,7 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from dwctl.terminal import columns_of, folded
+from dwd.base.escaping import visible
 
 if TYPE_CHECKING:
     from rich.text import Text
@@ -128,9 +129,9 @@ def table(title: str, columns: Iterable[str | Column], rows: Iterable[Sequence[s
 
 def plain(found: Table) -> Iterator[str]:
     """Yields tab-separated lines with all columns, names first. One row is one line."""
-    yield "\t".join(column.name for column in found.columns)
+    yield "\t".join(visible(column.name) for column in found.columns)
     for row in found.rows:
-        yield "\t".join(map(printable, row))
+        yield "\t".join(map(visible, row))
 
 
 def names(found: Table) -> list[str]:
@@ -176,21 +177,9 @@ def for_terminal(found: Table, width: int) -> Text:
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in laid_out(found, width))
 
 
-def printable(cell: str) -> str:
-    """Returns the cell on one line, and without characters that would steer a terminal."""
-    if cell.isprintable():
-        return cell
-    return escaped(" ".join(cell.split()))
-
-
-def escaped(text: str) -> str:
-    """Returns the text with an escape for each character that would steer a terminal, line breaks included."""
-    return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
-
-
 def _cells(found: Table) -> list[list[str]]:
     cut = [ID_CHARS if column.is_id else None for column in found.columns]
-    return [[printable(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
+    return [[visible(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
 
 
 def _widths(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import difflib
-import shlex
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import islice
@@ -18,6 +17,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.conflict_keys import original_key
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.escaping import shell_word, visible
 from dwd.base.replication import Strategy
 from dwd.base.units import format_bytes
 
@@ -87,7 +87,7 @@ def list_(
             return
         found = list(islice(_matching(client, bucket, prefix, region), limit + 1))
     columns = ("key", "id", Column(name="current", rank=2), Column(name="loser", rank=1), "outlook")
-    rows = ((_tame(c.key), c.id, _in_a_cell(c.current), _in_a_cell(c.loser), _outlook(c)) for c in found[:limit])
+    rows = ((c.key, c.id, _in_a_cell(c.current), _in_a_cell(c.loser), _outlook(c)) for c in found[:limit])
     document = {"conflicts": [as_document(one) for one in found[:limit]], "more": len(found) > limit}
     sink.table(table("conflicts", columns, rows), document)
     if len(found) > limit:
@@ -116,8 +116,8 @@ def show(
     compared = difflib.ndiff(_preview(found.current), _preview(found.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
     sink = output(as_json)
-    sink.value(as_document(found), "\n".join(map(_tame, lines)))
-    which = f"{bucket} {_tame(shlex.quote(key))} --id {found.id} --seen {found.seen}"
+    sink.value(as_document(found), "\n".join(map(visible, lines)))
+    which = f"{bucket} {shell_word(key)} --id {found.id} --seen {found.seen}"
     sink.note(f"next: dwctl geo conflict resolve {which} --keep SIDE, which is current, loser, both or merged")
 
 
@@ -222,7 +222,7 @@ def log(bucket: BucketArgument, context: ContextOption = None, as_json: JsonFlag
     with admin(context) as client:
         request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
         found = client.ask(client.conflicts.ListConflictDecisions, request)
-    rows = ((when(d.decided_unix_ms), d.who, _tame(d.key), d.id, _tame(_kept(d))) for d in found.decisions)
+    rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _kept(d)) for d in found.decisions)
     columns = ("when", "who", "key", Column(name="id", rank=1), "decision")
     output(as_json).table(table("decisions", columns, rows), as_document(found))
 
@@ -281,7 +281,7 @@ def _carry_out(
         results.append((wish.key, wish.id, result))
     columns = ("key", "id", "result")
     document = {"conflicts": [dict(zip(columns, row, strict=True)) for row in results], "refused": left, "more": more}
-    sink.table(table("conflicts", columns, ([*map(_tame, row)] for row in results)), document)
+    sink.table(table("conflicts", columns, results), document)
     if not results:
         sink.note("no open conflict matches")
     if more:
@@ -343,8 +343,3 @@ def _preview(side: pb.ConflictSide) -> list[str]:
         return [f"(binary) {side.preview[:24].hex(' ')}"]
     rest = side.size - len(side.preview)
     return text.expandtabs().splitlines() + ([f"({format_bytes(rest)} more)"] if rest else [])
-
-
-def _tame(text: str) -> str:
-    """Escapes what a client stored and a terminal would obey."""
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

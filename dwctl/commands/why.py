@@ -8,6 +8,7 @@ import typer
 
 from dwctl.commands.events import event_line
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
+from dwd.base.escaping import visible
 
 EXAMPLE = "Example: dwctl why j142; dwctl why n2; dwctl why shard/3; dwctl why photos/cat.jpg; dwctl why cluster"
 _THINGS = (
@@ -34,4 +35,4 @@ def why(
         told.append("  it waits for nothing")
     if found.events:
         told += ["latest events:", *(f"  {event_line(event)}" for event in found.events)]
-    output(as_json).value(as_document(found), "\n".join(told))
+    output(as_json).value(as_document(found), "\n".join(map(visible, told)))

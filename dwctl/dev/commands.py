@@ -27,6 +27,7 @@ from dwctl.interrupts import interruptible
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
+from dwd.base.escaping import shell_word
 from dwd.base.units import counted
 
 app = typer.Typer(no_args_is_help=True)
@@ -123,7 +124,8 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
     s3 = document["s3"]
     trust = f"  trust       {s3['ca_bundle']}\n" if "ca_bundle" in s3 else ""
     members = "".join(
-        f"  {name:<11} {'witness' if said['witness'] else said['s3']['endpoint']:<23} --context {folder.root / name}\n"
+        f"  {name:<11} {'witness' if said['witness'] else said['s3']['endpoint']:<23} "
+        f"--context {shell_word(folder.root / name)}\n"
         for name, said in document.get("regions", {}).items()
     )
     return (
@@ -132,7 +134,7 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         f"{trust}{_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
-        f"stop it with: dwctl dev down --dir {folder.root}"
+        f"stop it with: dwctl dev down --dir {shell_word(folder.root)}"
     )
 
 
@@ -169,7 +171,7 @@ def run(
         raise InvalidArgument(
             "dev.is_federation",
             f"{folder.root} holds a federation",
-            hint=f"`dwctl dev up --dir {folder.root}` starts it",
+            hint=f"`dwctl dev up --dir {shell_word(folder.root)}` starts it",
         )
     with alone(folder), interruptible():
         try:
@@ -231,7 +233,7 @@ def status(directory: DirOption = None, context: ContextOption = None, as_json: 
     sink = output(as_json)
     sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in found]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
-        sink.note(f"the relay between the regions does not run: dwctl dev up --dir {folder.root}")
+        sink.note(f"the relay between the regions does not run: dwctl dev up --dir {shell_word(folder.root)}")
 
 
 app.command(epilog=environment.EXAMPLES)(environment.env)

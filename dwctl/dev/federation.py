@@ -18,6 +18,7 @@ from dwctl.dev.layout import DevFolder, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
+from dwd.base.escaping import shell_word
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -139,7 +140,7 @@ def _reach(place: DevFolder, what: str, attempt: Callable[[AdminClient], bool], 
     raise Unavailable(
         "dev.not_federated",
         f"{place.root.name} is still {what} after {STEP_SECONDS:.0f} s{last}",
-        hint=f"see `dwctl region list --context {place.root}`, or run the same command again",
+        hint=f"see `dwctl region list --context {shell_word(place.root)}`, or run the same command again",
     )
 
 

@@ -17,6 +17,7 @@ from itertools import permutations
 from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, write_plan
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.escaping import shell_word
 
 RELAY = "_relay"
 """The relay is started and stopped like a node of this name, which no region can have."""
@@ -89,7 +90,8 @@ def load_federation(folder: DevFolder) -> FederationPlan:
         raise InvalidArgument(
             "dev.plan_damaged",
             f"{folder.federation} cannot be read",
-            hint=f"`dwctl dev down --dir {folder.root}` still stops its daemons; then use another directory",
+            hint=f"`dwctl dev down --dir {shell_word(folder.root)}` still stops its daemons; "
+            "then use another directory",
         ) from error
 
 

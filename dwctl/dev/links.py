@@ -17,6 +17,7 @@ from dwctl.dev.federation_plan import RELAY, load_federation
 from dwctl.dev.layout import DevFolder
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.escaping import shell_word
 
 ANSWER_SECONDS = 30.0
 ANSWER_BYTES_MAX = 65_536
@@ -79,5 +80,5 @@ def carried(folder: DevFolder) -> dict[Pair, int]:
         raise Unavailable(
             "dev.no_relay",
             "the relay between the regions does not answer",
-            hint=f"`dwctl dev up --dir {folder.root}` starts it; its log is {folder.log(RELAY)}",
+            hint=f"`dwctl dev up --dir {shell_word(folder.root)}` starts it; its log is {folder.log(RELAY)}",
         ) from error

@@ -15,6 +15,7 @@ from pathlib import Path
 from dwctl.dev.layout import DevFolder, Supervision, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.escaping import shell_word
 
 STOP_SECONDS = 15.0
 COMMAND_SECONDS = 60.0
@@ -136,7 +137,9 @@ def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
     pid = live_pid(folder, name)
     if pid is None:
         raise Unavailable(
-            "dev.not_running", f"{name} does not run", hint=f"start it: dwctl dev start {name} --dir {folder.root}"
+            "dev.not_running",
+            f"{name} does not run",
+            hint=f"start it: dwctl dev start {name} --dir {shell_word(folder.root)}",
         )
     try:
         (os.kill if supervision(folder) is None else os.killpg)(pid, number)
@@ -194,5 +197,5 @@ def log_tail(folder: DevFolder, name: str) -> str:
 def require_down(folder: DevFolder, how: str) -> None:
     """Raises Conflict while a daemon runs. `how` says what it lacks."""
     if any(live_pid(folder, name) for name in daemon_names(folder)):
-        hint = f"stop it first: `dwctl dev down --dir {folder.root}`"
+        hint = f"stop it first: `dwctl dev down --dir {shell_word(folder.root)}`"
         raise Conflict("dev.running", f"this cluster is running {how}", hint=hint)

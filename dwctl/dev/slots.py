@@ -7,6 +7,7 @@ from pathlib import Path
 from dwctl.dev.federation_plan import clusters_of
 from dwctl.dev.layout import DevFolder, Supervision, load_plan
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.escaping import shell_word
 from dwd.base.releases import Release, releases_among
 
 
@@ -18,7 +19,7 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
         return None
     shelf, installed = slots.resolve(), releases_among(folder.parent.name for folder in slots.glob("*/bin"))
     if not installed or (release and Release.parse(release) not in installed):
-        hint = f"install it: dwd slot install ARTEFACT --slots {slots}"
+        hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
         raise NotFound("dev.no_slot", f"{slots} holds no slot {release}".rstrip(), hint=hint)
     for place in clusters_of(folder).values():
         if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(shelf)):

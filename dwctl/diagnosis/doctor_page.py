@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Line, Table, printable, table
+from dwctl.tables import Column, Line, Table, table
 from dwctl.terminal import folded
+from dwd.base.escaping import visible
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
@@ -75,7 +76,7 @@ def _fault(check: diagnosis_pb2.CheckResult, width: int, most: int | None) -> It
 
 def _command(label: str, line: str, width: int) -> Iterator[Line]:
     """A command that is too long is continued as a shell wants it, so that it can still be pasted."""
-    command, _, remark = printable(line).partition(" # ")
+    command, _, remark = visible(line).partition(" # ")
     *continued, last = folded(command, width - INDENT - 2)
     for part in continued:
         yield [(f"{label:<{INDENT}}", "dim"), (f"{part} \\", "cyan")]
@@ -87,5 +88,5 @@ def _command(label: str, line: str, width: int) -> Iterator[Line]:
 
 
 def _labelled(label: str, label_style: str, text: str, style: str, width: int) -> Iterator[Line]:
-    for number, part in enumerate(folded(printable(text), width - INDENT)):
+    for number, part in enumerate(folded(visible(text), width - INDENT)):
         yield [(f"{'' if number else label:<{INDENT}}", label_style), (part, style)]

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from dwctl.tables import printable
+from dwd.base.escaping import visible
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def exact(value: float) -> str:
 
 
 def series_name(labels: Mapping[str, str]) -> str:
-    return printable(" ".join(labels[name] or "-" for name in sorted(labels))) or "all"
+    return visible(" ".join(labels[name] or "-" for name in sorted(labels))) or "all"
 
 
 def reading(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:

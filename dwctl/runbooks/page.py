@@ -1,4 +1,4 @@
-"""Shows runs and their steps: with colour and rendered Markdown on a terminal, as plain lines elsewhere."""
+"""Shows runs and their steps: with colour on a terminal, as plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.output import Output, print_line
 from dwctl.session import as_document
 from dwctl.text import when
+from dwd.base.escaping import visible
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def document(run: pb.RunbookRun) -> dict[str, Any]:
 
 
 def show_head(run: pb.RunbookRun) -> None:
-    given = "".join(f" {name}={value}" for name, value in sorted(run.parameters.items()) if value)
+    given = "".join(f" {name}={visible(value)}" for name, value in sorted(run.parameters.items()) if value)
     how = f"{run.job}, started {when(run.began_unix_ms)} by" if run.job else "dry run with the rights of"
     print_line(f"{run.runbook}{given}\n{how} {run.started_by}\n")
 
@@ -44,10 +45,8 @@ def show_step(step: pb.RunbookStep) -> None:
         Output().console().print(Text.assemble((state, _COLOURS.get(step.state, "yellow")), title, (about, "dim")))
     else:
         print_line(state + title + about)
-    if step.action == "run" and step.text:  # as Markdown, a script could hide its lines
+    if step.text:  # it holds parameters and keys, which Markdown would alter
         print_line(indent(step.text.strip(), " " * MARGIN))
-    else:
-        show_markdown(step.text, MARGIN)
     said = [
         f"{one.by}, {when(one.unix_ms)}: {'' if one.agrees else 'no. '}{one.text or ('ok' if one.agrees else '')}"
         for one in step.replies
@@ -56,11 +55,11 @@ def show_step(step: pb.RunbookStep) -> None:
         print_line(indent(line, " " * MARGIN))
 
 
-def show_markdown(text: str, margin: int = 0) -> None:
+def show_markdown(text: str) -> None:
+    """Shows the description of a runbook, into which nothing is filled."""
     if text and sys.stdout.isatty():
         from rich.markdown import Markdown
-        from rich.padding import Padding
 
-        Output().console().print(Padding(Markdown(text, hyperlinks=False), (0, 0, 0, margin), expand=False))
+        Output().console().print(Markdown(text, hyperlinks=False))
     elif text:
-        print_line(indent(text.strip(), " " * margin))
+        print_line(text.strip())

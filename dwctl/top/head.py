@@ -5,11 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from dwctl import heal_page, status_page
-from dwctl.tables import Line, printable
+from dwctl.tables import Line
 from dwctl.top import cells
 from dwctl.top.lines import spread, width_of_line
 from dwctl.top.panels import clock_time
 from dwctl.top.rates import HISTORY_MAX, Flow, Rates
+from dwd.base.escaping import visible
 from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
     status = found.status
     figures = (" ".join("".join(text for text, _ in line).split()) for line in (*_traffic(rates, 0), _healing(found)))
     told = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
-    return [printable(line) for line in told]
+    return [visible(line) for line in told]
 
 
 def _title(found: diagnosis_pb2.Overview, width: int) -> Line:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dwctl.tables import Line, printable
+from dwctl.tables import Line
 from dwctl.terminal import columns_of
+from dwd.base.escaping import visible
 
 ONE_WIDE = dict.fromkeys(map(ord, "▁▂▃▄▅▆▇█━╌─●▲…↑↓←→·"), "x")
 """The signs that top draws. Knowing them spares a look into the tables of Unicode for nearly every line."""
@@ -19,7 +20,7 @@ def width_of_line(line: Line) -> int:
 
 def cut(line: Line, width: int) -> Line:
     """Returns the line in at most `width` columns, without characters that would steer a terminal."""
-    line = [(printable(text), style) for text, style in line]
+    line = [(visible(text), style) for text, style in line]
     if width_of_line(line) <= width:
         return line
     kept: Line = []

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dwctl.tables import PADDING, Column, Line, Table, printable, shown
+from dwctl.tables import PADDING, Column, Line, Table, shown
 from dwctl.terminal import folded
 from dwctl.top.cells import NUMBER_CHARS
 from dwctl.top.head import head
@@ -14,6 +14,7 @@ from dwctl.top.lines import cut, spread, width_of_line, width_of_text
 from dwctl.top.panels import Panel, Row
 from dwctl.top.rates import Rates
 from dwctl.top.view import KEYS, View
+from dwd.base.escaping import visible
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
@@ -94,19 +95,19 @@ def _panel(number: int, panel: Panel, rows: list[Row], view: View, width: int, c
     focused = live and number == view.focus
     position = view.position(panel, rows) if focused else 0
     first = max(0, min(position - count // 2, len(rows) - count))
-    visible = rows[first : first + count]
+    on_screen = rows[first : first + count]
     column, descending = view.sorting(panel)
     told = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
     sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
     lines = [_rule(f"{number + 1} {panel.name}" if live else panel.name, told, sorting, width, focused=focused)]
-    if not visible:
+    if not on_screen:
         return lines
-    sizes = _sizes(panel, visible, width - 2, keep=column)
+    sizes = _sizes(panel, on_screen, width - 2, keep=column)
     if panel.headed:
         names = [(one.name, "bold cyan" if focused and i == column else "dim") for i, one in enumerate(panel.columns)]
         lines.append([(" ", ""), *_cells(panel, sizes, names)])
-    for place, row in enumerate(visible, first):
-        line = _cells(panel, sizes, [(printable(cell.text), cell.style) for cell in row.cells])
+    for place, row in enumerate(on_screen, first):
+        line = _cells(panel, sizes, [(visible(cell.text), cell.style) for cell in row.cells])
         if focused and place == position:
             text = "".join(text for text, _ in line)
             lines.append(spread([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
@@ -121,7 +122,7 @@ def _sizes(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[
         max(
             len(column.name) * panel.headed,
             NUMBER_CHARS * column.is_number,
-            *(width_of_text(printable(row.cells[i].text)) for row in rows),
+            *(width_of_text(visible(row.cells[i].text)) for row in rows),
         )
         for i, column in enumerate(panel.columns)
     ]
@@ -165,7 +166,7 @@ def _sheet(title: str, facts: Sequence[tuple[str, str]], view: View, width: int,
     labels = min(max(len(name) for name, _ in facts), width // 3)
     lines: list[Line] = []
     for name, text in facts:
-        for number, part in enumerate(folded(printable(text), max(1, width - labels - PADDING - 2))):
+        for number, part in enumerate(folded(visible(text), max(1, width - labels - PADDING - 2))):
             label = spread([("" if number else name, "dim")], [], labels)
             lines.append([(" ", ""), *label, (" " * PADDING, ""), (part, "")])
     view.scrolled = max(0, min(view.scrolled, len(lines) - (room - 1)))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from markupsafe import Markup
 
+from dwd.base.escaping import visible, visible_lines
 from dwd.base.units import (
     counted,
     first_few,
@@ -21,7 +21,6 @@ from dwd.base.units import (
     time_left,
 )
 from dwd.console.options import ROOT
-from dwd.papers.sheet import visible
 
 UNKNOWN = "\N{EN DASH}"
 _TONES = {
@@ -36,7 +35,8 @@ _TONES = {
 }
 _TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}
 _STRONG = re.compile(r"\*\*(.+?)\*\*")
-_QUOTED = re.compile(r"`([^`]+)`")
+_QUOTED = re.compile(r"(?<![^\s(])`([^`]+)`(?=[.,:;?!)]*(?:\s|$))")
+"""Backquotes within a word belong to a key or a name, and stay."""
 
 
 def url(*segments: object, **query: object) -> str:
@@ -86,13 +86,13 @@ def ago(unix_ms: int) -> Markup | str:
 
 def prose(text: str) -> Markup:
     """Renders a message of the cluster, with what stands in backquotes as code."""
-    pieces = _QUOTED.split(text)
+    pieces = _QUOTED.split(visible_lines(text))
     return Markup().join(Markup("<code>{}</code>").format(one) if at % 2 else one for at, one in enumerate(pieces))
 
 
 def marked(text: str) -> Markup:
     """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
-    pieces = _STRONG.split(text)
+    pieces = _STRONG.split(visible_lines(text))
     return Markup().join(Markup("<b>{}</b>").format(one) if at % 2 else prose(one) for at, one in enumerate(pieces))
 
 
@@ -122,7 +122,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "percent": percent,
     "prose": prose,
     "sentence": sentence,
-    "tame": partial(visible, keep=""),
+    "tame": visible,
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
     "tone": tone,
 }

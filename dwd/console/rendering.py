@@ -13,6 +13,7 @@ from pathlib import Path
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from dwd.base.escaping import visible_lines
 from dwd.base.redundancy import single_copies
 from dwd.console.formats import FILTERS, url, with_query
 from dwd.console.options import STATIC
@@ -41,6 +42,7 @@ class Renderer:
         self._templates = Environment(
             loader=FileSystemLoader(HERE / "templates"),
             autoescape=True,
+            finalize=_shown,
             undefined=StrictUndefined,
             trim_blocks=True,
             lstrip_blocks=True,
@@ -62,6 +64,11 @@ class Renderer:
 
     def _address(self, name: str) -> str:
         return f"{STATIC}{name}?v={self.files[name].version}"
+
+
+def _shown(value: object) -> object:
+    """Escapes invisible characters. A value that a form sends back must stay exact, so it takes the filter `e`."""
+    return visible_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
 def _read(path: Path) -> StaticFile:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwd.base.escaping import shell_word
 from dwd.node.cli_io import say
 from dwd.runtime.importing import importing
 
@@ -52,7 +52,7 @@ def _greet(folder: Path, settings: Settings) -> None:
         "To keep more copies, add disks or nodes: docs/how-to/start-small-and-grow.md\n"
         "\n"
         "In another terminal:\n"
-        f"  . {shlex.quote(str(folder / ENV))}\n"
+        f"  . {shell_word(folder / ENV)}\n"
         "  aws s3 mb s3://photos\n"
         "  dwctl cluster status\n"
         "\n"

@@ -29,6 +29,7 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
+from dwd.base.escaping import visible
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.observability import metrics, recent_lines
 from dwd.observability.log_budget import LogBudget
@@ -225,7 +226,19 @@ def _json() -> list[Processor]:
 
 
 def _console(*, colors: bool) -> list[Processor]:
-    return [structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback), _mask]
+    renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
+    return [structlog.processors.format_exc_info, _escape, renderer, _mask]
+
+
+def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    """The renderer itself escapes values that are no text, and the line breaks in fields.
+
+    Card numbers are masked first, because the digits of an escape would disguise one that follows it.
+    """
+    for name, value in event.items():
+        if isinstance(value, str) and not value.isprintable():
+            event[name] = visible(mask_card_numbers(value), keep="" if name == "event" else "\n\t")
+    return event
 
 
 def _mask(_logger: WrappedLogger, _method: str, line: Any) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import html
 from collections.abc import Iterator
 
-from dwd.papers.sheet import INK, RULE, Section, Sheet, colour, visible
+from dwd.base.escaping import visible
+from dwd.papers.sheet import INK, RULE, Section, Sheet, colour
 
 _HEAD = f"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -14,7 +15,7 @@ _HEAD = f"""<!doctype html>
 body {{font: 15px/1.4 sans-serif; color: {INK}; max-width: 56em; margin: 2em auto; padding: 0 1em}}
 table {{border-collapse: collapse; width: 100%}}
 td, th {{border-bottom: 1px solid {RULE}; padding: .3em; text-align: left; vertical-align: top}}
-td {{overflow-wrap: anywhere; white-space: pre-line}}
+td {{overflow-wrap: anywhere; white-space: pre-wrap}}
 </style>"""
 
 
@@ -48,4 +49,4 @@ def _table(section: Section) -> Iterator[str]:
 
 
 def _plain(text: str) -> str:
-    return html.escape(visible(text))
+    return html.escape(visible(text, keep="\n"))

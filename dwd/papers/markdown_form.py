@@ -8,9 +8,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from dwd.base.escaping import visible
 from dwd.papers.sheet import Section, Sheet
 
-_MARKUP = re.compile(r"[\\`*\[\]<>|&~$]|(?<![a-z0-9])_|_(?![a-z0-9])|:(?=//)")
+_MARKUP = re.compile(
+    r"[\\`*\[\]<>|&~$]|(?<![a-z0-9])_|_(?![a-z0-9])"
+    r"|:(?=//)|(?<=www)\.|@|:(?=[-+\w]*[a-z+][-+\w]*:)"  # links, mentions and emoji codes
+    r"|#|^[-+](?=[- ])|(?:(?<=^\d)|(?<=^\d\d))[.)](?= )"  # headings and lists
+)
 
 
 def as_markdown(sheet: Sheet) -> bytes:
@@ -33,4 +38,4 @@ def _table(section: Section) -> Iterator[str]:
 
 def _plain(text: str) -> str:
     """Escapes markup, and keeps the text on one line that cannot steer a terminal."""
-    return _MARKUP.sub(r"\\\g<0>", "".join(one if one.isprintable() else " " for one in text))
+    return _MARKUP.sub(r"\\\g<0>", visible(text.replace("\n", " ")))

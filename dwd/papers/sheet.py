@@ -54,10 +54,3 @@ class Sheet:
 def colour(text: str) -> str:
     """Returns the colour of a cell."""
     return _COLOURS.get(text, INK)
-
-
-def visible(text: str, keep: str = "\n") -> str:
-    """Spells out control characters, and those that hide text or turn it around. Those to `keep` stay."""
-    if text.isprintable():
-        return text
-    return "".join(one if one.isprintable() or one in keep else ascii(one)[1:-1] for one in text)

@@ -1251,7 +1251,7 @@ COMMENTS = {
     'dwd.admin.v1.RunbookStep.output_json': 'likewise',
     'dwd.admin.v1.RunbookStep.state': 'running, waiting, doubtful, retrying, done, skipped, failed, cancelled, abandoned; in dry runs planned, unsure',
     'dwd.admin.v1.RunbookStep.step': 'its id, and the index in each loop',
-    'dwd.admin.v1.RunbookStep.text': 'Markdown, or the script',
+    'dwd.admin.v1.RunbookStep.text': 'plain text, or the script',
     'dwd.admin.v1.RunbookStep.wants': '"approval", "answer" or "script"; empty: nothing from anybody',
     'dwd.admin.v1.RunbookWord.attempt': 'of a script, as it was handed out; 0: whichever is under way',
     'dwd.admin.v1.RunbookWord.negative': 'the approval is refused, or the script failed',

@@ -30,6 +30,7 @@ from dwd.base.errors import (
     StorageFailed,
     VersionRefused,
 )
+from dwd.base.escaping import shell_word
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
@@ -249,7 +250,7 @@ def _read(path: Path, *, secret: bool) -> bytes:
                 raise PermissionDenied(
                     "identity.permissions",
                     f"{path} can be read by others (mode {mode & 0o777:o})",
-                    hint=f"chmod 600 {path}",
+                    hint=f"chmod 600 {shell_word(path)}",
                 )
             return os.read(descriptor, FILE_BYTES_MAX)
         finally:

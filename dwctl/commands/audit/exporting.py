@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Generator
 from contextlib import closing
 from enum import StrEnum
@@ -15,7 +14,7 @@ import typer
 from dwctl.commands.audit import filters
 from dwctl.commands.audit.reading import STALE
 from dwctl.files import blaming, replacing, write_whole
-from dwctl.output import Output
+from dwctl.output import Output, print_bytes, tell
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
@@ -66,7 +65,7 @@ def export(
     with admin(context) as client:
         pieces = exported(client, wanted, form, output(as_json or file == "-"))  # a bar would mingle with the records
         if file == "-":
-            sys.stdout.buffer.writelines(piece.data for piece in pieces)
+            print_bytes(piece.data for piece in pieces)
             return
         with blaming(path), replacing(path, mode=0o600) as stream, closing(pieces):
             for piece in pieces:
@@ -106,7 +105,7 @@ def exported(
             stale |= piece.stale
             yield piece
     if stale:  # scripts are told too
-        sys.stderr.write(f"{STALE}\n")
+        tell(f"{STALE}\n")
 
 
 def _tell(sink: Output, told: dict[str, Any], what: str, *, with_verifier: bool) -> None:

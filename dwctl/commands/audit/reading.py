@@ -12,9 +12,10 @@ from dwctl import watching
 from dwctl.commands.audit import filters
 from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
-from dwctl.tables import Column, Table, printable, table
+from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError, NotFound
+from dwd.base.escaping import visible
 from dwd.base.units import format_instant
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def show(record: filters.SequenceArgument, context: ContextOption = None, as_jso
     if not page.records or page.records[0].sequence != record:
         raise NotFound("audit.no_such_record", f"the trail has no record {record}", hint="see `dwctl audit query`")
     found = as_document(page.records[0])
-    texts = (f"  {name}: {printable(text)}" for name, text in found.items() if text and isinstance(text, str))
+    texts = (f"  {name}: {visible(text)}" for name, text in found.items() if text and isinstance(text, str))
     output(as_json).value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
 
 
@@ -137,7 +138,7 @@ def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Outp
 
 def _print_each(records: Iterable[audit_pb2.AuditRecord], sink: Output) -> None:
     for record in records:
-        sink.value(as_document(record), "  ".join(map(printable, _row(record))))
+        sink.value(as_document(record), "  ".join(map(visible, _row(record))))
 
 
 def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:

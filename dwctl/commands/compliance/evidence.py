@@ -16,6 +16,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwctl.text import when
 from dwd.base.compliance import Framework
 from dwd.base.errors import Corrupt
+from dwd.base.escaping import shell_word
 from dwd.base.signed_reports import signature_of
 from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
 
@@ -43,7 +44,9 @@ def evidence(
             size += stream.write(piece.data)
             progress.update(task, completed=size)
     sink.value({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
-    sink.note(f"`dwctl compliance verify {file} --key KEY` verifies it; hand over `dwctl audit key` another way")
+    sink.note(
+        f"`dwctl compliance verify {shell_word(file)} --key KEY` verifies it; hand over `dwctl audit key` another way"
+    )
 
 
 @app.command(epilog="Example: dwctl compliance verify evidence.zip --key audit.key")

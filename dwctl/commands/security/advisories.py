@@ -15,6 +15,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.advisories import NVD_URL, OSV_DUMP_URL
+from dwd.base.escaping import shell_word
 from dwd.base.units import first_few
 
 app = typer.Typer(no_args_is_help=True, help="The nodes' own scans for vulnerabilities, and the offline database.")
@@ -96,4 +97,4 @@ def build(
         built = asyncio.run(building.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
     said = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
     sink.value({"database": str(database), **asdict(built)}, said)
-    sink.note(f"next: dwctl security scan --db {database} --public-key {built.public_key}")
+    sink.note(f"next: dwctl security scan --db {shell_word(database)} --public-key {built.public_key}")

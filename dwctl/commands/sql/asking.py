@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 from dwctl.commands.sql.results import Printer, printer_for
 from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
-from dwctl.tables import escaped
 from dwctl.terminal import columns_of, width_of
 from dwd.base.compliance import PURPOSE_HEADER
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.escaping import visible
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -115,18 +115,18 @@ class _Bar:
 
 def for_people(error: DwError, text: str) -> DwError:
     """Returns the error with the line that it is about. A message may quote data, which must not steer the terminal."""
-    lines = [escaped(line.replace("\t", "  ")) for line in error.message.splitlines()]
+    lines = [visible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:
         lines += _pointed_at(text, position - 1, width_of(sys.stderr))
-    return type(error)(error.code, "\n".join(lines), hint=escaped(error.hint), **error.fields)
+    return type(error)(error.code, "\n".join(lines), hint=visible(error.hint), **error.fields)
 
 
 def _pointed_at(text: str, at: int, width: int) -> tuple[str, str]:
     """Returns the line of the text that holds a character, cut to the width, and a caret below the character."""
     *earlier, before = text[:at].split("\n")
     label = f"  line {len(earlier) + 1}: "
-    before, after = (escaped(part.replace("\t", " ")) for part in (before, text[at:].partition("\n")[0].rstrip("\r")))
+    before, after = (visible(part.replace("\t", " ")) for part in (before, text[at:].partition("\n")[0].rstrip("\r")))
     room = max(8, width - len(label) - 1)
     if len(before) + len(after) > room and len(before) > room // 2:
         before = "..." + before[3 - room // 2 :]

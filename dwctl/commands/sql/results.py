@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl import forms
 from dwctl.invocation import Form
-from dwctl.output import Output, print_bytes, print_exact
+from dwctl.output import Output, print_bytes, print_csv, print_exact
 from dwctl.session import as_document
-from dwctl.tables import Column, escaped, table
+from dwctl.tables import Column, table
 from dwd.base.arrow_streams import BROKEN_END
+from dwd.base.escaping import visible, visible_json
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
@@ -28,8 +29,6 @@ INCOMPLETE = "error: the result is not complete\n"
 TABLE_ROWS_MAX = 1_000
 """A terminal gets a longer result as several tables."""
 _NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
-_STEERING = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]|\r(?!\n)")
-"""The control characters, but for tabs and the ends of lines."""
 
 
 class Printer:
@@ -70,10 +69,10 @@ class _Arrow(Printer):
     encoding = "arrow"
 
     def add(self, data: bytes) -> None:
-        print_bytes(data)
+        print_bytes([data])
 
     def break_off(self) -> None:
-        print_bytes(BROKEN_END)
+        print_bytes([BROKEN_END])
 
 
 class _Plan(Printer):
@@ -81,7 +80,7 @@ class _Plan(Printer):
         if self._sink.as_json:
             self._sink.value({"summary": as_document(summary)}, "")
         else:
-            print_exact("\n".join(map(escaped, summary.plan.splitlines())))
+            print_exact("\n".join(map(visible, summary.plan.splitlines())))
 
 
 class _Lines(Printer):
@@ -100,13 +99,25 @@ class _Lines(Printer):
 
     def _add_lines(self, lines: str) -> None:
         self._begun = True
-        text = _STEERING.sub(lambda found: f"\\u{ord(found[0]):04x}", lines) if sys.stdout.isatty() else lines
-        print_exact(text, end="")
+        print_exact(visible_json(lines) if sys.stdout.isatty() else lines, end="")
 
 
 class _Csv(_Lines):
     encoding = "csv"
     _broken_end = f'"{INCOMPLETE}'  # a quote that never closes
+
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
+        self._lines: list[str] = []
+        self._quotes = 0
+
+    def _add_lines(self, lines: str) -> None:
+        """Holds lines back while they end within a quoted cell."""
+        self._lines.append(lines)
+        self._quotes += lines.count('"')
+        if self._quotes % 2 == 0:
+            print_csv("".join(self._lines))
+            self._lines, self._begun = [], True
 
 
 class _Json(_Lines):
@@ -161,7 +172,7 @@ class _Table(_Lines):
                 self._flush()
 
     def _flush(self) -> None:
-        names = [escaped(column.name) for column in self._columns]
+        names = [visible(column.name) for column in self._columns]
         if self._sink.on_terminal:
             numbers = (_NUMBER.fullmatch(column.type) is not None for column in self._columns)
             columns = (Column(name=name, is_number=number) for name, number in zip(names, numbers, strict=True))
@@ -179,7 +190,7 @@ class _Digits(str):
 
 def _cell(value: object) -> str:
     """A text that could be taken for NULL stands in quotes, as texts do inside lists and structs."""
-    return escaped(value if isinstance(value, str) and value != NULL else _written(value))
+    return visible(value if isinstance(value, str) and value != NULL else _written(value))
 
 
 def _written(value: object) -> str:

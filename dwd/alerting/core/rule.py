@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from enum import IntEnum
 from string import Formatter
 
 from dwd.alerting.core.conditions.condition import Condition
+from dwd.base.escaping import shell_word
 from dwd.observability.history.query import Labels
 
 
@@ -73,7 +73,7 @@ class Rule:
     def command_of(self, labels: Labels) -> str:
         """Fills in the labels, quoted for a shell. A label that is missing stands in capitals."""
         values = dict(labels)
-        return filled(self.command, lambda name: shlex.quote(values.get(name, name.upper())))
+        return filled(self.command, lambda name: shell_word(values.get(name, name.upper())))
 
 
 def filled(template: str, value_of: Callable[[str], str]) -> str:

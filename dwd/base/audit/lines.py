@@ -13,13 +13,13 @@ from dwd.base.audit.records import Record
 from dwd.base.audit.roots import Root
 from dwd.base.audit.verifier import FORMAT
 from dwd.base.ids import ClusterId, hex_id
+from dwd.base.spreadsheets import guarded_csv
 from dwd.base.units import format_instant
 
 CSV_HEADER = ",".join(("sequence", "time", *TEXT_FIELDS, "node", "hash")) + "\r\n"
 
 _TEXTS = ",".join(f'"{name}":%s' for name in TEXT_FIELDS)
 _RECORD = '{"sequence":%d,"unix_ms":%d,' + _TEXTS + ',"stamp":"%016x","node":"%016x","previous":"%s","hash":"%s"}\n'
-_FORMULA_STARTS = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
 
 
 def header_line(cluster: ClusterId, first: int, last: int, selection: str = "") -> str:
@@ -48,16 +48,11 @@ def proof_lines(record: Record, path: Iterable[bytes], root: Root) -> str:
 
 
 def csv_line(record: Record) -> str:
-    """Returns a row as RFC 4180 has it. Raises Corrupt.
-
-    Strangers choose keys and names. So a text that a spreadsheet would run as a formula gets an apostrophe in front.
-    Every text is quoted, because some spreadsheets part cells at semicolons.
-    """
+    """Returns a row as RFC 4180 has it, guarded for spreadsheets. Raises Corrupt."""
     unix_ms, texts = split_act(record.body)
-    cells = ("'" + text if text.lstrip().startswith(_FORMULA_STARTS) else text for text in texts)
-    row = (record.sequence, format_instant(unix_ms), *cells, hex_id(record.node), record.hash.hex())
+    row = (record.sequence, format_instant(unix_ms), *texts, hex_id(record.node), record.hash.hex())
     csv.writer(line := io.StringIO(), quoting=csv.QUOTE_NONNUMERIC).writerow(row)
-    return line.getvalue()
+    return guarded_csv(line.getvalue())
 
 
 def _line(**fields: object) -> str:

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from dwd.base.compliance import CheckId, Framework
+from dwd.base.escaping import shell_word
 from dwd.base.units import DAY_MS, first_few
 from dwd.compliance.core.switches import refusal
 from dwd.doors.request import OF_OBJECTS, Effect
@@ -137,7 +138,7 @@ def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequen
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
         raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {said}", hint=hint)
-    ask = f"an admin gives one: `dwctl compliance grant add {need.person} --bucket {need.bucket} ...`"
+    ask = f"an admin gives one: `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
     if held:
         have = first_few((f"{one.role} of {one.prefix or 'all keys'}" for one in held), 3)
         what = f"{need.person} is {have}, and may not {need.effect} this"

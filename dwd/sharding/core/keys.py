@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
+from dwd.base.escaping import visible
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.tally import HOT_KEYS, Tally
 
@@ -125,7 +126,7 @@ def key_text(key: bytes) -> str:
     if key == LAST:
         return ""
     text = key.replace(b"\0", b"/", 1).decode(errors="backslashreplace")
-    return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
+    return visible(text)
 
 
 def _weighted(tally: Tally, seconds: float) -> Sample:

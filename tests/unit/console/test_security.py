@@ -17,7 +17,7 @@ from dwd.rest import server
 from dwd.rest.options import RestOptions
 from tests.unit.console.rig import IDLE_SECONDS, Browser, Rig, console, event
 
-MARKUP = '"><img src=x onerror=alert(1)>`<script>`'
+MARKUP = '"><img src=x onerror=alert(1)> `<script>`'
 
 
 async def test_stranger_gets_only_the_sign_in_page_and_static_files(rig: Rig) -> None:

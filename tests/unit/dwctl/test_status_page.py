@@ -154,7 +154,7 @@ def test_group_without_a_leader_says_so() -> None:
 
 def test_cells_are_one_line_each() -> None:
     made = table("t", ("a", "b"), [("one\ntwo", "x\ty")])
-    assert list(plain(made)) == ["a\tb", "one two\tx y"]
+    assert list(plain(made)) == ["a\tb", "one\\ntwo\tx\\ty"]
 
 
 def test_columns_that_must_stay_stay_however_narrow_it_is() -> None:

@@ -252,3 +252,12 @@ def test_lines_that_were_asked_for_have_no_budget(monkeypatch: pytest.MonkeyPatc
     structlog.get_logger("dwd.test").info("access", **{logs.UNLIMITED: True})
     assert [logs.UNLIMITED in line for line in written(stream)] == [False, False]
     assert "probe" in logs.rendered("probe")
+
+
+def test_text_form_escapes_events_fields_and_tracebacks() -> None:
+    logs.configure(stream=(stream := Terminal()))
+    key = "\x1b]0;x\x9b\u202e"
+    structlog.get_logger("dwd.test").error("failed", key=key, keys=[key], exc_info=ValueError(key))
+    logging.getLogger("library").warning("no %s\nforged", key)
+    assert stream.getvalue().count(ascii(key)[1:-1]) == 4
+    assert "\nforged" not in stream.getvalue()

@@ -15,8 +15,8 @@ from dwd.attestation.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTER
 from dwd.attestation.incidents import Incidents
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import visible
 from dwd.base.work import collect
-from dwd.papers.sheet import visible
 from dwd.pb.admin.v1 import incidents_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2_grpc
 from dwd.rpc.guard import peer_of

@@ -5,18 +5,16 @@ Hazard: labels hold names that users chose. Whatever comes from here is plain te
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from types import MappingProxyType
 
 from dwd.alerting.channels.core.notification import Action, AlertLine, Notification
+from dwd.base.escaping import visible
 from dwd.base.units import counted, format_time
 
 ALERTS_SHOWN = 20
 LINE_BYTES_MAX = 400
 ELLIPSIS = "…"
-_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, those that turn the direction of text, and halves of surrogate pairs."""
 _NO_ESCAPES: Mapping[int, str] = MappingProxyType({})
 
 
@@ -25,7 +23,7 @@ def fitted(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) 
 
     Vendors count characters in different ways, and none counts more of them than UTF-8 has bytes.
     """
-    text = _UNPRINTABLE.sub("\ufffd", text[: bytes_max + 1])
+    text = visible(text[: bytes_max + 1], keep="\n\t")
     if len((whole := text.translate(escapes)).encode()) <= bytes_max:
         return whole
     fits, too_long = 0, len(text)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
+from dwd.base.escaping import visible
 from dwd.base.units import format_duration
 
 TEXT_CHARACTERS_MAX = 600
@@ -125,7 +126,7 @@ def with_undoing(report: Report, *, done: bool) -> Report:
 
 def one_line(text: str) -> str:
     """Returns text of bounded length that cannot steer a terminal."""
-    return "".join(one if one.isprintable() else " " for one in text[:TEXT_CHARACTERS_MAX])
+    return visible(text[:TEXT_CHARACTERS_MAX].replace("\n", " "))[:TEXT_CHARACTERS_MAX]
 
 
 def shown(seconds: float | None) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
-from dwd.dr.runbooks.core.model import steers_terminal
+from dwd.base.escaping import has_controls
 
 SOURCE_BYTES_MAX = 24 * 1024
 WEIGHT_MAX = 4 * SOURCE_BYTES_MAX
@@ -46,7 +46,7 @@ def read_document(source: str) -> Node:
     if len(source.encode()) > SOURCE_BYTES_MAX:
         raise flaw(1, f"a runbook has at most {SOURCE_BYTES_MAX} bytes")
     for line, text in enumerate(source.split("\n"), 1):
-        if steers_terminal(text.removesuffix("\r")):
+        if has_controls(text.removesuffix("\r")):
             raise flaw(line, _STEERS)
     try:
         wanted = yaml.NodeEvent | yaml.CollectionEndEvent
@@ -77,7 +77,7 @@ def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -
             raise flaw(line, "tags are not allowed" if event.tag else "this is nested too deeply")
         anchors[event.anchor] = None
         if kind == "ScalarEvent":
-            if steers_terminal(event.value):
+            if has_controls(event.value):
                 raise flaw(line, _STEERS)
             value = event.value if event.style else _scalar(event.value)
             node = Node(value=value, line=line, weight=NODE_WEIGHT + len(event.value.encode()))

@@ -15,7 +15,7 @@ from typing import Any
 from dwd.base.errors import InvalidArgument
 from dwd.dr.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clipped
 from dwd.dr.runbooks.core.secrecy import require_placed
-from dwd.dr.runbooks.core.templates import UNKNOWN, Unforeseen, Variables, as_text, filled, holds, value_of, worded
+from dwd.dr.runbooks.core.templates import UNKNOWN, Unforeseen, Variables, as_text, filled, for_people, holds, value_of
 
 ITEMS_MAX = 100
 PLACES_MAX = 500
@@ -86,7 +86,7 @@ class Task:
             if len(json.dumps(output)) > OUTPUT_BYTES_MAX:
                 output = "too large to record: choose a part with `keep`"
             entry = replace(entry, output=output)
-            return replace(entry, text=clipped(worded(step.say, variables) or entry.text, TEXT_BYTES_MAX))
+            return replace(entry, text=clipped(for_people(step.say, variables) or entry.text, TEXT_BYTES_MAX))
         except Unforeseen as error:
             return replace(entry, state=State.UNSURE, error=error.message)
         except InvalidArgument as error:
@@ -220,7 +220,7 @@ class _Walk:
 
 def _title(step: Step, variables: Variables) -> str:
     try:
-        return clipped(worded(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
+        return clipped(for_people(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
     except InvalidArgument:
         return ""
 
@@ -243,7 +243,7 @@ def _with_input(task: Task) -> Task:
     if step.action is Action.APPROVE and given["count"] not in range(1, APPROVALS_MAX + 1):
         raise InvalidArgument("runbook.count", f"count is 1 to {APPROVALS_MAX}")
     if step.action is not Action.RUN:
-        text = clipped(worded(text, variables), TEXT_BYTES_MAX)
+        text = clipped(for_people(text, variables), TEXT_BYTES_MAX)
     return replace(task, input=given, text=text)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
+from dwd.base.escaping import shell_word
 from dwd.dr.core.admin_port import Actor
 from dwd.dr.runbooks.core.interpreter import TEXT_BYTES_MAX, failed, in_doubt
 from dwd.dr.runbooks.core.model import Action, Entry, Reply, State, clipped
@@ -40,12 +41,12 @@ def choices(entry: Entry) -> tuple[str, ...]:
 
 def next_move(entry: Entry, job: str) -> str:
     """Returns what a person has to do for the step to go on, if anything."""
-    want, place = wanted(entry), f"--step {entry.path}"
+    want, place = wanted(entry), f"--step {shell_word(entry.path)}"
     if want == APPROVAL:
         missing = entry.input["count"] - len(entry.replies)
         return f"{missing} more of the role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
-        return f"answer with: dwctl runbook answer {job} {'|'.join(choices(entry)) or 'TEXT'} {place}"
+        return f"answer with: dwctl runbook answer {job} {'|'.join(map(shell_word, choices(entry))) or 'TEXT'} {place}"
     if is_handed_out(entry):
         return f"the starter's dwctl runs the script; if that died: dwctl runbook answer {job} done|again|fail {place}"
     if want == SCRIPT:

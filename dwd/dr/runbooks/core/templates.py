@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
 
 FILLED_BYTES_MAX = 8 * 1024
+_BOLD = re.compile(r"(`[^`]*`)|(?<![^\s(\"'])\*\*(?=[^\s/])(.+?)(?<=[^\s/])\*\*(?![\w/*])", re.DOTALL)
+"""Matches code, which stays, or bold words. The stars of a pattern such as logs/**/a are neither."""
 Variables = Mapping[str, Any]
 
 
@@ -82,9 +85,20 @@ def filled(value: Any, variables: Variables) -> Any:
 
 def worded(text: str, variables: Variables) -> str:
     """Fills a text. What would be far too long for any step is cut off."""
+    return _joined(pieces(text), variables)
+
+
+def for_people(text: str, variables: Variables) -> str:
+    """Fills a text that is shown as plain text. The author's marks for bold go, or they would seem part of a value."""
+    parts = pieces(text)
+    parts[::2] = _BOLD.sub(lambda found: found[1] or found[2], "\0".join(parts[::2])).split("\0")  # no runbook has NUL
+    return _joined(parts, variables)
+
+
+def _joined(parts: list[str], variables: Variables) -> str:
     return "".join(
         as_text(value_of(piece, variables))[:FILLED_BYTES_MAX] if place % 2 else piece
-        for place, piece in enumerate(pieces(text))
+        for place, piece in enumerate(parts)
     )
 
 

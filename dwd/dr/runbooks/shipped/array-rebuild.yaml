@@ -33,7 +33,7 @@ steps:
   - id: approval
     title: Get a second pair of eyes
     if: params.approvals > 0
-    approve: Retire device **${{ params.device }}** for good? Its data is rebuilt elsewhere.
+    approve: Retire device ${{ params.device }} for good? Its data is rebuilt elsewhere.
     role: operator
     count: ${{ params.approvals }}
   - id: retire

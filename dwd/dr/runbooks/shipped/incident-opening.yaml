@@ -26,7 +26,7 @@ steps:
   - id: severity
     title: Judge it
     if: params.severity == ''
-    ask: How severe is **${{ params.title }}**?
+    ask: How severe is ${{ params.title }}?
     choices: [low, high, critical]
   - id: tell
     title: Tell the team

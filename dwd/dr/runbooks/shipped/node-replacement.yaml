@@ -19,7 +19,7 @@ steps:
   - id: approval
     title: Get a second pair of eyes
     if: params.approvals > 0
-    approve: Replace **${{ params.node }}** by **${{ params.successor }}**? ${{ steps.plan }}
+    approve: Replace ${{ params.node }} by ${{ params.successor }}? ${{ steps.plan }}
     role: operator
     count: ${{ params.approvals }}
   - id: replace

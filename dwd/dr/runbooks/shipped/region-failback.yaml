@@ -23,7 +23,7 @@ steps:
   - id: approval
     title: Get a second pair of eyes
     if: params.approvals > 0
-    approve: Give **${{ steps.returning }}** its clients back? Writes pause for a moment.
+    approve: Give ${{ steps.returning }} its clients back? Writes pause for a moment.
     role: operator
     count: ${{ params.approvals }}
   - id: hand_back

@@ -26,7 +26,7 @@ steps:
     title: Get a second pair of eyes
     if: params.approvals > 0
     approve: >-
-      Move the clients of **${{ steps.leaving }}** to ${{ params.to != '' ? params.to : 'the next region' }}?
+      Move the clients of ${{ steps.leaving }} to ${{ params.to != '' ? params.to : 'the next region' }}?
       ${{ params.unplanned ? 'What it has not sent is missing until it returns.' : 'No write is lost.' }}
     role: operator
     count: ${{ params.approvals }}

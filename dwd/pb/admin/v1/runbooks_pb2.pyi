@@ -320,7 +320,7 @@ class RunbookStep(_message.Message):
     output_json: _builtins.str
     """likewise"""
     text: _builtins.str
-    """Markdown, or the script"""
+    """plain text, or the script"""
     error: _builtins.str
     job: _builtins.str
     """that it started"""

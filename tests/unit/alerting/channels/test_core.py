@@ -153,4 +153,4 @@ def test_refusal_quotes_the_vendor_without_secrets_or_control_characters() -> No
     answer = Answer(status=404, body=b"no\n\x1b[31m token SECRET")
     outcome = outcome_of(REQUEST, answer, URL, EPOCH_MS)
     assert isinstance(outcome, Refused)
-    assert outcome.reason == "it answered 404: no \ufffd[31m token [redacted]"
+    assert outcome.reason == "it answered 404: no \\x1b[31m token [redacted]"

@@ -1,0 +1,25 @@
+"""The console through which rich draws. It reads no markup and no emoji codes, and escapes control characters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from rich.console import Console, ConsoleOptions, RenderableType
+from rich.segment import Segment
+from rich.text import Text
+
+from dwd.base.escaping import visible_lines
+
+
+class EscapingConsole(Console):
+    def __init__(self, *, stderr: bool = False) -> None:
+        super().__init__(stderr=stderr, highlight=False, markup=False, emoji=False)
+
+    def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
+        """Is called for each part of a page. A text is escaped before it is wrapped, so that its end is not cut off."""
+        if isinstance(renderable, str):
+            renderable = visible_lines(renderable)
+        elif isinstance(renderable, Text) and visible_lines(renderable.plain) != renderable.plain:
+            pieces = [(visible_lines(one.text), one.style) for one in renderable.render(self)]
+            renderable = renderable.blank_copy().append_tokens(pieces)
+        return super().render(renderable, options)
