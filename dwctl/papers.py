@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from dwctl.context import ClusterContext
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
+from dwd.base.escaping import shell_word
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -241,6 +242,6 @@ def _read(path: Path, *, private: bool = False) -> bytes:
         raise PermissionDenied(
             "context.key_readable",
             f"{path} can be read by others (mode {mode & 0o777:o}): who reads it is this operator",
-            hint=f"chmod 600 {path}; if others may have read it, revoke this operator and add it again",
+            hint=f"chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
         )
     return content

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument
+from dwd.base.escaping import visible
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -45,7 +46,7 @@ def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.J
 
 def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
     """Yields what people agree to."""
-    yield from plan.lines
+    yield from map(visible, plan.lines)
     yield from plan.estimates
     yield from (f"warning: {line}" for line in plan.warnings)
     yield "steps: " + ", ".join(plan.steps)

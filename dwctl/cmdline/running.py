@@ -9,7 +9,7 @@ from typing import Any
 import typer
 
 from dwctl.cmdline import effects, tree
-from dwctl.output import print_exact
+from dwctl.output import print_styled
 from dwctl.terminal import has_colours, width_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
@@ -77,7 +77,7 @@ def _print_help(name: str, command: Any) -> None:
     from dwctl.cmdline.help import help_text
     from dwctl.cmdline.pages import page_of
 
-    print_exact(help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout)))
+    print_styled(help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout)))
 
 
 def _unknown(load: Load, found: tree.Found) -> InvalidArgument:

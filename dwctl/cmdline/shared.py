@@ -34,6 +34,7 @@ class Format(StrEnum):
     JSON = "json"
     YAML = "yaml"
     CSV = "csv"
+    RAW_CSV = "raw-csv"
 
 
 def _declared(
@@ -100,13 +101,15 @@ def _wanted(verb: str, own: set[str]) -> Iterator[str]:
 def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocation:
     asked = {Form.JSON: as_json, Form.QUIET: shared.get("quiet")}
     chosen = {form for form, given in asked.items() if given}
+    raw_csv = shared.get("output") == Format.RAW_CSV
     if shared.get("output"):
-        chosen.add(Form(shared["output"]))
+        chosen.add(Form.CSV if raw_csv else Form(shared["output"]))
     if len(chosen) > 1:
         message = f"{' and '.join(sorted(chosen))} do not go together"
         raise InvalidArgument("dwctl.usage", message, hint="say only one of --json, --output and --quiet")
     return Invocation(
         form=chosen.pop() if chosen else Form.PEOPLE,
+        raw_csv=raw_csv,
         dry_run=shared.get("dry_run", False),
         plan=shared.get("plan", ""),
         timeout_seconds=parse_duration(shared["timeout"]) if shared.get("timeout") else math.inf,

@@ -14,6 +14,7 @@ from dwctl.session import GROUP_MAX, STATUS_SECONDS, ContextOption, JsonFlag, ad
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.escaping import visible
 from dwd.base.ids import parse_event_name
 from dwd.base.units import first_few, parse_duration
 
@@ -84,7 +85,9 @@ def events_table(found: Iterable[events_pb2.Event]) -> Table:
 
 def event_line(event: events_pb2.Event) -> str:
     """Returns the event on one line, where there is no table."""
-    return f"{event.id}  {when(event.unix_ms)}  {_what(event)}" + (f" (cause: {event.cause})" if event.cause else "")
+    return f"{event.id}  {when(event.unix_ms)}  {visible(_what(event))}" + (
+        f" (cause: {event.cause})" if event.cause else ""
+    )
 
 
 def _what(event: events_pb2.Event) -> str:

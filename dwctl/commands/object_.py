@@ -13,11 +13,12 @@ import typer
 
 from dwctl.commands import object_copy, object_versions
 from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
-from dwctl.output import Output, confirm
+from dwctl.output import Output, confirm, print_bytes
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.escaping import visible
 from dwd.base.limits import CHUNK_BYTES
 from dwd.base.units import format_bytes
 
@@ -45,7 +46,7 @@ def put(
     size = None if file == "-" else Path(file).stat().st_size
     sink = output(as_json)
     with admin(context) as client, sink.progress() as progress:
-        task = progress.add_task(f"put {key}", total=size)
+        task = progress.add_task(f"put {visible(key)}", total=size)
 
         def parts() -> Iterator[admin_pb2.PutObjectRequest]:
             head = client.pb.PutObjectRequest.Head(
@@ -58,7 +59,9 @@ def put(
                     progress.advance(task, len(chunk))
 
         made = client.change(client.stub.PutObject, parts(), seconds=3600)
-    sink.value(as_document(made), f"stored {made.bucket}/{made.key}: {format_bytes(made.size)}, etag {made.etag}")
+    sink.value(
+        as_document(made), f"stored {made.bucket}/{visible(made.key)}: {format_bytes(made.size)}, etag {made.etag}"
+    )
 
 
 @app.command(epilog="Example: dwctl object get photos cat.jpg ./copy.jpg")
@@ -79,15 +82,13 @@ def get(
 def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, file: str, sink: Output) -> None:
     """Writes an object that arrives to a file, or for - to standard output. Raises Corrupt."""
     if file == "-":
-        for chunk in _received(parts, bucket, key, None):
-            sys.stdout.buffer.write(chunk)
-        sys.stdout.buffer.flush()
+        print_bytes(_received(parts, bucket, key, None))
         return
     target = Path(file)
     partial = target.with_name(f".{target.name}.{os.getpid()}.part")
     try:
         with partial.open("wb") as stream, sink.progress() as progress:
-            task = progress.add_task(f"get {key}", total=None)
+            task = progress.add_task(f"get {visible(key)}", total=None)
             for chunk in _received(parts, bucket, key, lambda size: progress.update(task, total=size)):
                 stream.write(chunk)
                 progress.advance(task, len(chunk))
@@ -115,7 +116,7 @@ def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, 
     if expected is None or received != expected.size or (plain and digest.hexdigest() != expected.etag):
         raise Corrupt(
             "dwctl.transfer_damaged",
-            f"{bucket}/{key} did not arrive whole",
+            f"{bucket}/{visible(key)} did not arrive whole",
             hint="try again; then `dwctl cluster status`",
         )
 
@@ -196,7 +197,7 @@ def locate(
         found = client.ask(client.placement.LocateObject, request)
     sink = output(as_json)
     if found.inline:
-        sink.value(as_document(found), f"{bucket}/{key} has no blocks: its bytes lie in shard {found.shard}")
+        sink.value(as_document(found), f"{bucket}/{visible(key)} has no blocks: its bytes lie in shard {found.shard}")
         return
     columns = (
         Column(name="offset", is_number=True),
@@ -232,7 +233,9 @@ def neighbours(
         found = client.ask(client.stub.ListNeighbours, request)
     sink = output(as_json)
     if not found.block:
-        sink.value(as_document(found), f"{block} is no shared block" if block else f"{bucket}/{key} shares no block")
+        sink.value(
+            as_document(found), f"{block} is no shared block" if block else f"{bucket}/{visible(key)} shares no block"
+        )
         return
     columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
     rows = [(str(one.start), format_bytes(one.length), one.key) for one in found.neighbours]
@@ -283,9 +286,9 @@ def delete(
     if dry_run:
         with admin(context) as client:
             found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
-        output(as_json).value(as_document(found), f"would delete {bucket}/{key}: {format_bytes(found.size)}")
+        output(as_json).value(as_document(found), f"would delete {bucket}/{visible(key)}: {format_bytes(found.size)}")
         return
-    confirm(f"Delete {bucket}/{key}?", yes=yes, name=key, scripts_pass=True)
+    confirm(f"Delete {bucket}/{visible(key)}?", yes=yes, name=key, scripts_pass=True)
     with admin(context) as client:
         reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
     if not reply.existed:
@@ -294,7 +297,7 @@ def delete(
             f"no object {key!r} in bucket {bucket!r}",
             hint=f"dwctl object list {bucket} shows the keys",
         )
-    output(as_json).value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{key}")
+    output(as_json).value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
 
 
 app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)

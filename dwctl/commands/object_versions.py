@@ -10,6 +10,7 @@ from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
+from dwd.base.escaping import visible
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import format_bytes, parse_duration
 
@@ -54,11 +55,11 @@ def restore(
     as_json: JsonFlag = False,
 ) -> None:
     """Store a copy of an earlier version as the latest one. That also brings a deleted object back."""
-    confirm(f"{NOT_COPIED} Make a copy of version {version} the latest of {bucket}/{key}?", yes=yes)
+    confirm(f"{NOT_COPIED} Make a copy of version {version} the latest of {bucket}/{visible(key)}?", yes=yes)
     with admin(context) as client:
         request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
         made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
-    output(as_json).value(as_document(made), f"restored {bucket}/{key} as version {made.version or 'null'}")
+    output(as_json).value(as_document(made), f"restored {bucket}/{visible(key)} as version {made.version or 'null'}")
     if yes:
         output(as_json).note(NOT_COPIED)
 

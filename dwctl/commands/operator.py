@@ -18,6 +18,7 @@ from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, 
 from dwctl.tables import Column, table
 from dwctl.text import revoked, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
+from dwd.base.escaping import shell_word
 from dwd.base.units import DAY_MS, time_left
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ def add(
         {"directory": str(out), **as_document(found)},
         f"operator {found.name} is admitted as {_role(found)}; the certificate lasts until "
         f"{when(found.ends_unix_ms)}, and dwctl renews it\n"
-        f"next: give {out} to {found.name}, who says: dwctl context use {out}",
+        f"next: give {out} to {found.name}, who says: dwctl context use {shell_word(out)}",
     )
 
 

@@ -20,6 +20,7 @@ from pathlib import Path
 
 from dwctl.files import write_whole
 from dwd.base.errors import Busy, InvalidArgument, NotFound
+from dwd.base.escaping import shell_word
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 
 NODES_MAX = 64
@@ -157,7 +158,8 @@ def load_plan(folder: DevFolder) -> Plan:
         raise InvalidArgument(
             "dev.plan_damaged",
             f"{folder.plan} cannot be read: {type(error).__name__} {error}",
-            hint=f"`dwctl dev down --dir {folder.root}` still stops its daemons; then use another directory",
+            hint=f"`dwctl dev down --dir {shell_word(folder.root)}` still stops its daemons; "
+            "then use another directory",
         ) from error
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
+from dwd.base.escaping import shell_word
 from dwd.config.faults import Fault
 from dwd.config.settings import Settings
 from dwd.config.values import Address
@@ -131,7 +132,9 @@ def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator
         reason = error.reason if isinstance(error, ssl.SSLError) else str(error)
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not belong to {certificate}: {reason}")
     if key.stat().st_mode & 0o007:
-        yield Fault(path=f"tls.{listener}_key", message=f"{key} can be read by everybody", hint=f"chmod 640 {key}")
+        yield Fault(
+            path=f"tls.{listener}_key", message=f"{key} can be read by everybody", hint=f"chmod 640 {shell_word(key)}"
+        )
 
 
 def _no_password() -> str:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.errors import DwError
+from dwd.base.escaping import shell_word
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.version import VERSION
 from dwd.node import cli_slot
@@ -123,7 +124,7 @@ def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path 
         "operator_dir": str(folder),
         "access_key": made.access_key.id,
     }
-    named = f" --config {config}" if config else ""
+    named = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
@@ -131,7 +132,7 @@ def _tell_of(made: Initialised, cluster_name: str, node_name: str, config: Path 
         f"  this node       {hex_id(made.node)} ({node_name})\n"
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {made.access_key.id}  (secret in {folder / 's3.json'})\n"
-        f"next: dwd run{named}; then dwctl context use {folder}; dwctl node join-token"
+        f"next: dwd run{named}; then dwctl context use {shell_word(folder)}; dwctl node join-token"
     )
 
 
@@ -152,7 +153,7 @@ def join(
     text = sys.stdin.readline().strip() if token == "-" else token  # noqa: S105 - the conventional name of stdin
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
-    named = f" --config {config}" if config else ""
+    named = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
@@ -210,7 +211,7 @@ def recover(
         "authority": done.recovery.authority,
         "checked": list(done.checked),
     }
-    named = f" --config {config}" if config else ""
+    named = f" --config {shell_word(config)}" if config else ""
     lines = [f"node {facts['node_id']} has a certificate until {until:%Y-%m-%d %H:%M} UTC", *done.checked]
     say(
         json.dumps(facts)
@@ -242,7 +243,7 @@ def operator_issue(
     say(
         json.dumps(facts)
         if as_json
-        else f"operator {made.name} has a certificate as {made.role}\nnext: dwctl context use {out}"
+        else f"operator {made.name} has a certificate as {made.role}\nnext: dwctl context use {shell_word(out)}"
     )
 
 

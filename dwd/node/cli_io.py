@@ -8,6 +8,8 @@ from typing import Annotated
 
 import typer
 
+from dwd.base.escaping import visible_lines
+
 ConfigOption = Annotated[
     Path | None, typer.Option("--config", "-c", help="Settings file; without it defaults and DWD_ variables count.")
 ]
@@ -15,5 +17,5 @@ JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts."
 
 
 def say(text: str) -> None:
-    sys.stdout.write(text + "\n")
+    sys.stdout.write((visible_lines(text) if sys.stdout.isatty() else text) + "\n")
     sys.stdout.flush()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwd.base.escaping import shell_word
 from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.runtime.importing import importing
 
@@ -53,7 +54,7 @@ def pack(
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
     said = f"{out} holds {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
-    say(json.dumps(facts) if as_json else f"{said}\nnext, on every node: dwd slot install {out.name}")
+    say(json.dumps(facts) if as_json else f"{said}\nnext, on every node: dwd slot install {shell_word(out.name)}")
 
 
 @app.command(epilog="Example: dwd slot trust release.key.pub")

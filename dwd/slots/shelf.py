@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.escaping import shell_word
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release, releases_among
 from dwd.runtime import portable
@@ -97,7 +98,7 @@ class Shelf:
                 raise SafetyRefused(
                     "slot.keys_exposed",
                     f"another user can change {path}, and so decide what is trusted",
-                    hint=f"see that only your keys are in {folder}; then chown root and chmod go-w {path}",
+                    hint=f"see that only your keys are in {folder}; then chown root and chmod go-w {shell_word(path)}",
                 )
         return {path.stem: _public_key(path) for path in paths}
 

@@ -11,8 +11,9 @@ from dwctl.commands.alert.channels import NOBODY_IS_TOLD
 from dwctl.commands.alert.outbox import STALE, deliveries_table
 from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
-from dwctl.tables import Column, Table, printable, table
+from dwctl.tables import Column, Table, table
 from dwctl.text import when
+from dwd.base.escaping import visible
 from dwd.base.units import counted, format_duration, parse_duration
 
 if TYPE_CHECKING:
@@ -135,7 +136,7 @@ def state_of(alert: alerts_pb2.AlertInfo) -> str:
 
 def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
     alert, rule = found.alert, found.rule
-    yield f"{alert.id or alert.rule}: {printable(alert.summary)} ({alert.severity}, {alert.state})"
+    yield f"{alert.id or alert.rule}: {visible(alert.summary)} ({alert.severity}, {alert.state})"
     labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
     told = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
     facts = {
@@ -157,7 +158,7 @@ def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
         "runbook": rule.runbook,
         "what helps": alert.command,
     }
-    yield from (f"  {name}: {printable(value)}" for name, value in facts.items() if value)
+    yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)
 
 
 def _at(unix_ms: int, by: str = "") -> str:

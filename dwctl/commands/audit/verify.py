@@ -15,8 +15,8 @@ from dwctl.commands.audit.exporting import Format, exported
 from dwctl.files import blaming
 from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, output
-from dwctl.tables import printable
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.escaping import visible
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -51,7 +51,7 @@ def verify(
         raise InvalidArgument("dwctl.usage", "a file is verified as a whole", hint="give it only --key and --anchor")
     with closing(_read(file, sink)) as chunks:
         summary = _checked(chunks, pinned_key(key), anchors, partial=False)
-    sink.value(asdict(summary), "\n".join(map(printable, summary.lines())))
+    sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
 
 
 def pinned_key(text: str) -> bytes:
@@ -85,7 +85,7 @@ def _verify_cluster(
         chunks = (piece.data for piece in pieces)
         summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
-        message = "\n".join(["the chain is intact, but these anchors did not vouch for it:", *map(printable, unread)])
+        message = "\n".join(["the chain is intact, but these anchors did not vouch for it:", *map(visible, unread)])
         raise Unavailable("audit.anchors_unread", message, hint="mend them, or say --skip-anchors")
     sink.value(asdict(summary), "\n".join(summary.lines()))
     if key is None:

@@ -17,6 +17,7 @@ from dwctl.output import Output
 from dwctl.tables import table
 from dwctl.text import when
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
+from dwd.base.escaping import visible
 from dwd.base.ids import stamp_ms
 from dwd.base.units import counted, format_bytes
 from dwd.dr.core.saved import Scope, VersionName
@@ -231,5 +232,4 @@ async def _repository(location: str, identity: Path) -> AsyncIterator[Repository
 
 def _shown(name: VersionName) -> str:
     """Returns a name without the characters that would steer a terminal."""
-    whole = f"{name.bucket}/{name.key}"
-    return whole if whole.isprintable() else ascii(whole)
+    return visible(f"{name.bucket}/{name.key}")

@@ -52,7 +52,7 @@ def test_query_names_the_person_and_purpose_that_the_enforcer_noted(dwctl: Dwctl
 
 def test_show_prints_the_record_asked_for_and_no_other(dwctl: Dwctl, node: Node) -> None:
     node.answers["QueryAudit"] = page(7)
-    assert "  target: a \\x1b[2J" in dwctl("audit", "show", "7").out
+    assert "  target: a\\n\\x1b[2J" in dwctl("audit", "show", "7").out
     assert dwctl("audit", "show", "6").code == 3
 
 

@@ -35,7 +35,7 @@ def offered(line: str) -> list[str]:
         ("bucket se", ["set", "set-profile"]),
         ("raft member pro", ["promote"]),
         ("node drain n2 --no", ["--no-wait"]),
-        ("bucket list --output ", ["json", "yaml", "csv"]),
+        ("bucket list --output ", ["json", "yaml", "csv", "raw-csv"]),
         ("bucket nonsense ", []),
         ("node drain ", ["node"]),
         ("node drain --timeout 1m --yes ", ["node"]),

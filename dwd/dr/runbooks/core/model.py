@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from dwd.base.escaping import visible_lines
 from dwd.base.ids import JobId
 
 JOB_KIND = "runbook.run"
@@ -141,10 +141,5 @@ class Entry:
 
 def clipped(text: str, bytes_max: int) -> str:
     """Returns a text that fits a record, without characters that would steer a terminal."""
-    safe = "".join(one if one.isprintable() or one in "\n\t" else " " for one in text.strip()[: bytes_max + 1]).encode()
+    safe = visible_lines(text.strip()[: bytes_max + 1]).encode()
     return safe.decode() if len(safe) <= bytes_max else safe[:bytes_max].decode(errors="ignore") + "..."
-
-
-def steers_terminal(text: str) -> bool:
-    """Returns whether a text could hide or reorder what an approver reads."""
-    return bool(re.search(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]", text))

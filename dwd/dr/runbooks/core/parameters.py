@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from dwd.base.errors import InvalidArgument
-from dwd.dr.runbooks.core.model import Parameter, Runbook, steers_terminal
+from dwd.base.escaping import has_controls
+from dwd.dr.runbooks.core.model import Parameter, Runbook
 from dwd.dr.runbooks.core.secrecy import handle
 
 TYPES: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "list": list}
@@ -22,7 +23,7 @@ def bind(book: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]) ->
         raise InvalidArgument("runbook.parameter", f"{book.name} has no parameter {unknown[0][:64]!r}", hint=see)
     if sum(len(text.encode()) for text in (*given.values(), *secrets.values())) > BYTES_MAX:
         raise InvalidArgument("runbook.parameter", f"the parameters of a run have at most {BYTES_MAX} bytes")
-    if any(map(steers_terminal, given.values())):
+    if any(map(has_controls, given.values())):
         raise InvalidArgument("runbook.parameter", "a parameter holds a character that would steer a terminal")
     values, hidden = {}, {}
     for one in book.parameters:
