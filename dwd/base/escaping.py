@@ -13,6 +13,7 @@ _BLANKS = re.compile(r"[\u034f\u115f\u1160\u17b4\u17b5\u3164\uffa0\ufe00-\ufe0f\
 """Python calls these characters printable, but they show nothing."""
 MODIFIERS = re.compile(r"[\u200c\u200d\ufe00-\ufe0f\U000e0100-\U000e01ef]")
 """Joiners and variation selectors. Persian, Indic scripts and emoji need them, but after ASCII they only hide."""
+_KEYCAP = re.compile(r"(?<=[0-9#*])\ufe0f\u20e3")
 _BEYOND_ASCII = re.compile(r"[^ -~]")
 
 
@@ -45,6 +46,8 @@ def shows(text: str, position: int) -> bool:
     """Returns whether a reader sees the character at this position, or its effect on the one before it."""
     one = text[position]
     if MODIFIERS.match(one):
+        if _KEYCAP.match(text, position):
+            return True
         base = text[max(0, position - 2) : position].removesuffix("\ufe0f" if one == "\u200d" else "")[-1:]
         return not base.isascii() and base.isprintable() and not _BLANKS.match(base)
     return not _BLANKS.match(one) if one.isprintable() else unicodedata.category(one) == "Zs"

@@ -9,11 +9,13 @@ import re
 
 _SIGNS = r"\-+=@\uff0d\uff0b\uff1d\uff20"
 _UNSIGNED = r"(?:(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:[eE][-+]?[0-9]++)?%?|inf|infinity|nan)"
-_HARMLESS = re.compile(rf"[-+]{_UNSIGNED}|-")
-_FORMULA = re.compile(rf"[\s\x00-\x1f\ufeff]*+[{_SIGNS}]")
-_FIELD = re.compile(r'"((?:[^"]++|"")*+)"|[^,\r\n]++')
-_SUSPECT = re.compile(rf"[{_SIGNS};\t](?<![0-9A-Za-z][{_SIGNS}])(?!(?<![^,\n].)(?<=-){_UNSIGNED}[,\r\n])")
-"""Records without a match need no guard. Searching for it is much faster than looking at each field."""
+_BLANKS = r"\s\x00-\x1f\ufeff"
+_NUMBER = re.compile(rf"[-+]{_UNSIGNED}|-")
+_FORMULA = re.compile(rf"[{_BLANKS}]*+[{_SIGNS}]")
+_IN_QUOTES = r'(?:[^"]++|"")*+'
+_HARMLESS = rf'[^"{_BLANKS}{_SIGNS},;][^,\r\n;\t]*+|"(?![{_BLANKS}{_SIGNS}]){_IN_QUOTES}"|{_NUMBER.pattern}|'
+_FIELDS = re.compile(rf'((?:(?:{_HARMLESS})[,\r\n]++){{0,256}})("({_IN_QUOTES})"|[^,\r\n]*+)')
+"""Matches a run of harmless fields and one more field. Python looks only at that one, which keeps large output fast."""
 
 
 def guarded_csv(records: str) -> str:
@@ -22,12 +24,12 @@ def guarded_csv(records: str) -> str:
     Numbers and a lone dash stay, unless quotes mark them as text. A cell with a semicolon or a tab is quoted, because
     some spreadsheets split there too.
     """
-    return _FIELD.sub(_guarded, records) if _SUSPECT.search(records) else records
+    return _FIELDS.sub(_guarded, records)
 
 
-def _guarded(field: re.Match[str]) -> str:
-    quoted = field[1] is not None
-    cell = field[1] if quoted else field[0]
-    if _FORMULA.match(cell) and not _HARMLESS.fullmatch(field[0]):
+def _guarded(found: re.Match[str]) -> str:
+    harmless, field, quoted = found[1], found[2], found[3] is not None
+    cell = found[3] if quoted else field
+    if _FORMULA.match(cell) and not _NUMBER.fullmatch(field):
         cell = "'" + cell
-    return f'"{cell}"' if quoted or ";" in cell or "\t" in cell else cell
+    return harmless + (f'"{cell}"' if quoted or ";" in cell or "\t" in cell else cell)
