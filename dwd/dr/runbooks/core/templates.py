@@ -10,7 +10,7 @@ from typing import Any
 from dwd.base.errors import InvalidArgument
 
 FILLED_BYTES_MAX = 8 * 1024
-_BOLD = re.compile(r"(`[^`]*`)|(?<![^\s(\"'])\*\*(?=[^\s/])(.+?)(?<=[^\s/])\*\*(?![\w/*])", re.DOTALL)
+_BOLD = re.compile(r"(`[^`]*`)|\*\*(?=[\w\0`])((?:[^*]|\*(?!\*))+)(?<!\s)\*\*")
 """Matches code, which stays, or bold words. The stars of a pattern such as logs/**/a are neither."""
 Variables = Mapping[str, Any]
 
