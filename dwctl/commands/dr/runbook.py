@@ -60,7 +60,12 @@ def show(
     page.show_markdown(f"**{found.name}**: {found.summary}\n\n{found.description}")
     print_line("")
     rows = [
-        (p.name, "secret" if p.is_secret else p.type, "required" if p.required else p.default_value, p.description)
+        (
+            p.name,
+            "secret" if p.is_secret else p.type,
+            "required" if p.required else p.default_value,
+            " ".join(p.description.split()),
+        )
         for p in found.parameters
     ]
     sink.table(table("parameters", ("parameter", "type", "default", "meaning"), rows), {})
