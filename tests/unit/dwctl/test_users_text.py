@@ -104,3 +104,24 @@ def test_approval_shows_a_parameter_as_typed(typed: str, monkeypatch: pytest.Mon
     monkeypatch.setattr(sys, "stdout", out := Stream(terminal=True))
     page.show_step(runbooks_pb2.RunbookStep(action="approve", text=text))
     assert f"Delete {typed}, not a/**/b/**/c or `x **y**`?" in out.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("template", "shown"),
+    [
+        ("**P**/**P**", "logs/logs"),
+        ("photos/**P** and prefix=**P**", "photos/logs and prefix=logs"),
+        ("**P/**?", "logs/?"),
+        ("删除**P**吗", "删除logs吗"),
+        ("P/**, P/** and **/a in **P**", "logs/**, logs/** and **/a in logs"),
+        ("**a **b **P**", "**a **b logs"),
+    ],
+)
+def test_marks_for_bold_do_not_become_part_of_a_value(template: str, shown: str) -> None:
+    assert for_people(template.replace("P", "${{ params.p }}"), {"params": {"p": "logs"}, "steps": {}}) == shown
+
+
+def test_description_of_a_parameter_may_be_a_block_of_yaml() -> None:
+    given = {"RunbookInfo.parameters": [{"name": "p", "description": "Two\nlines.\n"}]}
+    ran = play(["runbook", "show", "disk-full"], SampleNode(given=given))
+    assert "\tTwo lines.\n" in ran.out
