@@ -18,6 +18,7 @@ import logging
 import re
 import sys
 import time
+from collections import UserString
 from collections.abc import Mapping, MutableMapping
 from enum import Enum
 from threading import Lock
@@ -29,7 +30,7 @@ from structlog.typing import EventDict, Processor, WrappedLogger
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.clock import Clock
-from dwd.base.escaping import visible
+from dwd.base.escaping import visible, visible_lines
 from dwd.base.redaction import REDACTED, SECRET_NAME
 from dwd.observability import metrics, recent_lines
 from dwd.observability.log_budget import LogBudget
@@ -231,13 +232,17 @@ def _console(*, colors: bool) -> list[Processor]:
 
 
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """The renderer itself escapes values that are no text, and the line breaks in fields.
+    """The renderer writes a value that is no text by its `repr`, so a field is escaped only once.
 
     Card numbers are masked first, because the digits of an escape would disguise one that follows it.
     """
     for name, value in event.items():
         if isinstance(value, str) and not value.isprintable():
-            event[name] = visible(mask_card_numbers(value), keep="" if name == "event" else "\n\t")
+            text = mask_card_numbers(value)
+            if name in {"exception", "stack"}:
+                event[name] = visible_lines(text)
+            else:
+                event[name] = visible(text) if name == "event" else UserString(text)
     return event
 
 

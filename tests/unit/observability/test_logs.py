@@ -261,3 +261,9 @@ def test_text_form_escapes_events_fields_and_tracebacks() -> None:
     logging.getLogger("library").warning("no %s\nforged", key)
     assert stream.getvalue().count(ascii(key)[1:-1]) == 4
     assert "\nforged" not in stream.getvalue()
+
+
+def test_text_form_escapes_a_quoted_field_once() -> None:
+    logs.configure(stream=(stream := Terminal()))
+    structlog.get_logger("dwd.test").error("failed", key="a b\x1b\r\n")
+    assert r"'a b\x1b\r\n'" in stream.getvalue()
