@@ -46,6 +46,8 @@ class SystemFonts:
         self._opened: dict[Path, Any] = {}
         self._ranked: dict[str, list[Path]] = {}
         self._found: dict[str, Path | None] = {}
+        self._outlines: dict[tuple[Path, int, Point], str] = {}
+        self._clusters: dict[Cluster, Cluster] = {}
 
     def font_for(self, text: str) -> Path | None:
         """Returns a font that has all characters of the text. One that is named after their script comes first."""
@@ -53,7 +55,7 @@ class SystemFonts:
             script, needed = script_of(text[0]), set(MODIFIERS.sub("", text))
             if script not in self._ranked:
                 self._ranked[script] = sorted(self._files, key=lambda path: _rank(path.stem.lower(), script))
-            able = (path for path in self._ranked[script] if all(_draws(self._font(path), one) for one in needed))
+            able = (path for path in self._ranked[script] if all(self._draws(path, one) for one in needed))
             self._found[text] = next(able, None)
         return self._found[text]
 
@@ -67,11 +69,22 @@ class SystemFonts:
         placed = zip(buffer.glyph_infos, buffer.glyph_positions, strict=True)
         glyphs = {start: list(run) for start, run in groupby(placed, lambda one: one[0].cluster)}
         for start, end in pairwise([*sorted(glyphs), len(text)]):
-            pen, width = _Pen(), 0
+            outlines, width = [], 0
             for glyph, position in glyphs[start]:
-                pen.draw(font, glyph.codepoint, (width + position.x_offset, position.y_offset))
+                outlines.append(self._outline(path, glyph.codepoint, (width + position.x_offset, position.y_offset)))
                 width += position.x_advance
-            yield Cluster(text[start:end], width, "\n".join(pen.operations))
+            cluster = Cluster(text[start:end], width, "\n".join(filter(None, outlines)))
+            yield self._clusters.setdefault(cluster, cluster)
+
+    def _draws(self, path: Path, character: str) -> bool:
+        glyph = self._font(path).get_nominal_glyph(ord(character))
+        return bool(glyph and (character.isspace() or self._outline(path, glyph, (0, 0))))
+
+    def _outline(self, path: Path, glyph: int, origin: Point) -> str:
+        if (key := (path, glyph, origin)) not in self._outlines:
+            self._font(path).draw_glyph(glyph, _DRAWING, pen := _Pen(origin))
+            self._outlines[key] = "\n".join(pen.operations)
+        return self._outlines[key]
 
     @cached_property
     def _files(self) -> list[Path]:
@@ -102,23 +115,12 @@ def _rank(name: str, script: str) -> tuple[bool, bool, bool, int]:
     return script not in name, not name.startswith("notosans"), "sans" not in name, len(name)
 
 
-def _draws(font: Any, character: str) -> bool:
-    if not (glyph := font.get_nominal_glyph(ord(character))):
-        return False
-    (pen := _Pen()).draw(font, glyph, (0, 0))
-    return bool(pen.operations) or character.isspace()
-
-
 class _Pen:
     """Collects outlines as operations of PDF. HarfBuzz turns quadratic curves into cubic ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, origin: Point) -> None:
         self.operations: list[str] = []
-        self._origin: Point = (0, 0)
-
-    def draw(self, font: Any, glyph: int, origin: Point) -> None:
         self._origin = origin
-        font.draw_glyph(glyph, _DRAWING, self)
 
     def add(self, operator: str, *coordinates: float) -> None:
         moved = (str(round(one + self._origin[at % 2])) for at, one in enumerate(coordinates))

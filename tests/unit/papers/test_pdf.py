@@ -25,10 +25,17 @@ from dwd.papers.sheet import Section, Sheet
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 WORDS = ("Łódź", "Ελληνικά", "Отчёт", "東京ひらがな", "한국어", "क्षत्रिय", "தமிழ்", "น้ำที่", "تقرير", "שלום")
 """Right-to-left words come last, because pypdf carries their direction over to a syllable on the next line."""
+NOTO = ("truetype/noto/NotoSansTamil-Regular.ttf", "opentype/noto/NotoSansCJK-Regular.ttc")
 needs_noto = pytest.mark.skipif(
-    not all(Path("/usr/share/fonts", kind, "noto").is_dir() for kind in ("truetype", "opentype")),
+    not all(Path("/usr/share/fonts", name).exists() for name in NOTO),
     reason="needs fonts-noto-core and fonts-noto-cjk",
 )
+
+
+@pytest.fixture(autouse=True)
+def _no_fonts_of_the_user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_DATA_DIRS", "/usr/share")
 
 
 def unsigned(*texts: str, summary: str = "") -> bytes:
@@ -62,11 +69,16 @@ def test_arabic_letters_take_the_form_of_their_place() -> None:
     assert len({piece.cluster.outline for piece in line}) == 3
 
 
+@needs_noto
+def test_outline_is_kept_once_however_often_it_appears() -> None:
+    lines = lines_of("東京東\n京東", "Helvetica", SystemFonts(), 9_000)
+    assert len({id(piece.cluster.outline) for line in lines for piece in line}) == 2
+
+
 def test_character_that_no_font_has_is_its_code_point(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (folder := tmp_path / "fonts").mkdir()
     (folder / "DamagedSans.ttf").write_bytes(b"no font")
     (folder / "MissingSans.ttf").symlink_to("nowhere")
-    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))
     monkeypatch.setenv("XDG_DATA_DIRS", str(Path(reportlab.__file__).parent))  # it has one Latin font
     assert r"Łé\u6771 \u05d0\u05d1\x1b\u202e" in text_of(signed("Łé東 אב\x1b\u202e"))
     (line,) = lines_of("東\\u4eac", "Helvetica", SystemFonts(), 90_000)
@@ -100,8 +112,10 @@ def test_signature_covers_the_bytes_on_both_sides_of_it() -> None:
 
 
 def test_signature_of_earlier_releases_verifies() -> None:
-    body = unsigned("a")
-    assert verifies(body + b"\n% signature " + KEY.sign(b"dwd report 1 pdf\n" + body).hex().encode() + b" %%EOF\n")
+    """The code of release 1.1.0 made this file, and signed it with KEY."""
+    content = (Path(__file__).parents[2] / "golden/report-1.1.0.pdf").read_bytes()
+    assert verifies(content)
+    assert not verifies(content.replace(b"(Report)", b"(Resort)"))
 
 
 @pytest.mark.slow
