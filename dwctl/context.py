@@ -18,6 +18,7 @@ from typing import Any
 from dwctl.files import write_whole
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.user_files import read_text
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +99,7 @@ def resolve(wanted: str) -> Path:
 def read_cluster(path: Path) -> ClusterContext:
     """Parse a cluster.json. Raises InvalidArgument naming what is missing."""
     try:
-        document = json.loads(path.read_text())
+        document = json.loads(read_text(path))
         if "regions" in document:  # a development federation stands for its first region
             return read_cluster(path.parent / document["nodes"][0]["region"] / path.name)
         operator = document["operator"]
@@ -131,7 +132,7 @@ def read_cluster(path: Path) -> ClusterContext:
             f"cannot read {path}: {error.strerror}",
             hint="`dwctl context list` shows the contexts",
         ) from error
-    except (ValueError, LookupError, TypeError) as error:
+    except (ValueError, LookupError, TypeError, RecursionError) as error:
         raise InvalidArgument(
             "context.malformed",
             f"{path} is not a cluster.json: {type(error).__name__} {error}",
@@ -230,7 +231,7 @@ def _files() -> list[Path]:
 
 def _current() -> str:
     try:
-        return (config_home() / "current").read_text().strip()
+        return read_text(config_home() / "current").strip()
     except OSError:
         return ""
 
@@ -238,8 +239,8 @@ def _current() -> str:
 def _target(file: Path) -> Path:
     """The cluster.json a context names. Raises InvalidArgument when its file is damaged."""
     try:
-        return Path(json.loads(file.read_text())["cluster"])
-    except (OSError, ValueError, KeyError, TypeError) as error:
+        return Path(json.loads(read_text(file))["cluster"])
+    except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
         raise InvalidArgument(
             "context.damaged",
             f"{file} does not name a cluster",

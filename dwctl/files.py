@@ -10,6 +10,8 @@ from typing import BinaryIO
 
 from dwd.base.errors import InvalidArgument
 
+BAD_FILE = "dwctl.file"
+
 
 @contextmanager
 def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
@@ -33,9 +35,11 @@ def write_whole(path: Path, content: str, *, mode: int = 0o644) -> None:
 
 
 @contextmanager
-def blaming(path: Path) -> Iterator[None]:
+def blaming(path: Path | str, *, code: str = BAD_FILE) -> Iterator[None]:
     """Raises InvalidArgument in place of what goes wrong with a file that the operator named."""
     try:
         yield
     except OSError as error:
-        raise InvalidArgument("dwctl.file", f"cannot use {path}: {error.strerror}", hint="check the path") from None
+        raise InvalidArgument(
+            code, f"cannot use {path}: {error.strerror}", hint="check the path and the file"
+        ) from None

@@ -29,7 +29,7 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
         "operator": {"authority": "authority.pem", "token": "token"},
     }
     files = {
-        "authority.pem": read_authority(authority).decode(errors="replace"),
+        "authority.pem": read_authority(authority).decode(),
         "token": word,
         "cluster.json": json.dumps(document, indent=2) + "\n",
     }

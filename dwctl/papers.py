@@ -7,7 +7,6 @@ certificate that no node would accept.
 
 from __future__ import annotations
 
-import os
 import re
 import time
 from dataclasses import dataclass, field
@@ -19,11 +18,11 @@ from dwctl.context import ClusterContext
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.escaping import shell_word
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from cryptography import x509
 
-FILE_BYTES_MAX = 1 << 20
 ANEW = "have a new certificate made: `dwctl operator add NAME --out DIR` by an admin, or `dwd operator-issue` on a node"
 CLOCK = "if the time shown is wrong, set this machine's clock"
 _IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
@@ -124,7 +123,7 @@ def read_authority(path: Path) -> bytes:
 
 def read_token(path: Path) -> str:
     """Returns the secret in the file. Raises InvalidArgument, and PermissionDenied where others can read it."""
-    word = _read(path, private=True).decode(errors="replace").strip()
+    word = _read(path, private=True).decode().strip()
     if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", word):
         raise InvalidArgument(
             "context.no_token",
@@ -228,10 +227,7 @@ def _malformed(path: Path, content: bytes, what: str) -> DwError:
 
 def _read(path: Path, *, private: bool = False) -> bytes:
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        with os.fdopen(descriptor, "rb") as stream:
-            mode = os.fstat(descriptor).st_mode
-            content = stream.read(FILE_BYTES_MAX)
+        content, mode = read_keys(path), path.stat().st_mode
     except OSError as error:
         raise InvalidArgument(
             "context.file_missing",

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.escaping import visible
+from dwd.base.units import MIB
+from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -60,8 +62,8 @@ def read_agreed(given: str) -> Agreed:
     """Reads the value of --plan: a hash, or a file that `--dry-run --json` printed. Raises InvalidArgument."""
     if _HASH.fullmatch(given):
         return Agreed(hash=given)
-    with suppress(OSError, ValueError, LookupError, TypeError):
-        plan = json.loads(Path(given).read_text())
+    with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
+        plan = json.loads(read_text(Path(given), bytes_max=16 * MIB))
         if _HASH.fullmatch(plan["hash"]):
             return Agreed(hash=plan["hash"], lines=_binding(plan["lines"], plan["warnings"], plan["steps"]))
     raise InvalidArgument(

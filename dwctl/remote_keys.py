@@ -5,8 +5,8 @@ They are never taken as an argument, which every user of a machine can read in i
 
 from __future__ import annotations
 
+import errno
 import os
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -18,8 +18,7 @@ from dwd.base.aws_profile import (
     keys_in_profile,
 )
 from dwd.base.errors import InvalidArgument, NotFound
-
-STANDARD_INPUT = "-"
+from dwd.base.user_files import read_keys, read_secret, read_text
 
 
 def find_keys(*, access_key: str, secret_file: str, profile: str) -> AwsKeys:
@@ -31,7 +30,10 @@ def find_keys(*, access_key: str, secret_file: str, profile: str) -> AwsKeys:
     if secret_file:
         if not access_key or profile:
             raise InvalidArgument("remote.keys", "--secret-file goes with --access-key, and not with --profile")
-        return AwsKeys(access_key=access_key, secret_key=read_secret(secret_file))
+        secret = read_option_secret(
+            "--secret-file", secret_file, code="remote.secret_file", code_if_empty="remote.keys"
+        )
+        return AwsKeys(access_key=access_key, secret_key=secret)
     if profile:
         return keys_in_profile(_text(CREDENTIALS_FILE, os.environ), _text(CONFIG_FILE, os.environ), profile)
     found = keys_in_environment(os.environ)
@@ -45,33 +47,29 @@ def find_keys(*, access_key: str, secret_file: str, profile: str) -> AwsKeys:
     return found
 
 
-def read_secret(name: str, *, whole: bool = False) -> str:
-    """The first line of a file or of standard input, or the `whole` of it. Raises NotFound."""
-    if name == STANDARD_INPUT:
-        return (sys.stdin.read() if whole else sys.stdin.readline()).strip()
-    try:
-        with Path(name).open() as stream:
-            return (stream.read() if whole else stream.readline()).strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise NotFound("remote.secret_file", f"cannot read {name}: {error}") from error
-
-
 def _text(place: tuple[str, str], environment: Mapping[str, str]) -> str:
     """A file of AWS tools; empty where there is none."""
     variable, below_home = place
     path = Path(environment.get(variable) or Path.home() / below_home).expanduser()
     try:
-        return path.read_text()
+        return read_text(path)
     except FileNotFoundError:
         return ""
-    except (OSError, UnicodeDecodeError) as error:
-        raise NotFound("remote.profile_file", f"cannot read {path}: {error}") from error
+    except OSError as error:
+        raise NotFound("remote.profile_file", f"cannot read {path}: {error.strerror}") from error
 
 
-def read_option_secret(option: str, file: str, *, code: str, whole: bool = False) -> str:
-    """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place."""
+def read_option_secret(option: str, file: str, *, code: str, code_if_empty: str, pem: bool = False) -> str:
+    """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place.
+
+    Raises NotFound with `code`, and InvalidArgument with `code_if_empty`.
+    """
     try:
-        return read_secret(file, whole=whole) if file else ""
-    except NotFound:
+        return file and (read_keys(file, required=True).decode().strip() if pem else read_secret(file))
+    except OSError as error:
         hint = f"{option} takes the name of a file that holds the secret, or - for standard input"
-        raise NotFound(code, f"the file of {option} cannot be read", hint=hint) from None
+        if error.errno == errno.ENODATA:
+            raise InvalidArgument(
+                code_if_empty, f"the file of {option} holds no secret: {error.strerror}", hint=hint
+            ) from None
+        raise NotFound(code, f"the file of {option} cannot be read: {error.strerror}", hint=hint) from None

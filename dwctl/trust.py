@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from dwctl.context import ClusterContext
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -23,7 +24,7 @@ def learn_authorities(context: ClusterContext, told: bytes) -> bool:
     ours to write: then the next call learns it.
     """
     try:
-        present = context.authority.read_bytes()
+        present = read_keys(context.authority)
         if not told or told == present:
             return False
         merged = merge(present, told)
@@ -38,11 +39,11 @@ def learn_authorities(context: ClusterContext, told: bytes) -> bool:
 def trust_file(context: ClusterContext, file: Path) -> int:
     """Trust the authorities in a PEM file that came from a node's host; how many. Raises InvalidArgument."""
     try:
-        told = file.read_bytes()
+        told = read_keys(file)
         merged = merge(b"", told)
         write_whole(context.authority, merged.decode("ascii"), mode=0o600)
     except OSError as error:
-        raise InvalidArgument("context.unreadable", f"cannot use {error.filename}: {error.strerror}") from error
+        raise InvalidArgument("context.unreadable", f"cannot use {error.filename or file}: {error.strerror}") from error
     except ValueError as error:
         raise InvalidArgument(
             "context.no_authority",
@@ -60,8 +61,8 @@ def is_certificate_of(context: ClusterContext, authority: str) -> bool:
 
     if context.token is not None:
         return False
-    certificate = x509.load_pem_x509_certificate(context.certificate.read_bytes())
-    for one in x509.load_pem_x509_certificates(context.authority.read_bytes()):
+    certificate = x509.load_pem_x509_certificate(read_keys(context.certificate))
+    for one in x509.load_pem_x509_certificates(read_keys(context.authority)):
         if one.fingerprint(hashes.SHA256()).hex()[:16] == authority:
             with suppress(ValueError, TypeError, InvalidSignature):
                 certificate.verify_directly_issued_by(one)

@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.files import blaming
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.exits import Exit
 from dwd.base.units import MIB, format_bytes, parse_bytes
+from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import validation_pb2
@@ -59,7 +61,7 @@ def set_(
             types=types or (),
             key=key,
             plain_keys=plain_keys,
-            schema=_read(schema).decode(errors="replace") if schema else "",
+            schema=_schema(schema) if schema else "",
         )
         request = client.validation_pb.SetBucketRulesRequest(bucket=bucket, rules=rules)
         _print(bucket, client.change(client.validation.SetBucketRules, request), as_json=as_json)
@@ -93,7 +95,7 @@ def judge(
     as_json: JsonFlag = False,
 ) -> None:
     """Test whether a bucket would take a file. Stores nothing; exits 1 if not."""
-    head = _read(file)
+    head = _head(file)
     with admin(context) as client:
         request = client.validation_pb.TestBucketRulesRequest(
             bucket=bucket,
@@ -111,11 +113,20 @@ def judge(
         raise typer.Exit(Exit.FAILED)
 
 
-def _read(file: Path) -> bytes:
+def _schema(file: Path) -> str:
+    with blaming(file):
+        return read_text(_regular(file)) or "\n"  # the node refuses that, and would take no text for no change
+
+
+def _head(file: Path) -> bytes:
+    with blaming(file), _regular(file).open("rb") as stream:
+        return stream.read(HEAD_BYTES_MAX)
+
+
+def _regular(file: Path) -> Path:
     if not file.is_file():
         raise NotFound("dwctl.no_such_file", f"no file {file}", hint="give a regular file")
-    with file.open("rb") as stream:
-        return stream.read(HEAD_BYTES_MAX)
+    return file
 
 
 def _print(bucket: str, rules: validation_pb2.BucketRules, *, as_json: bool) -> None:

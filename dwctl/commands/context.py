@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from dwctl import context as contexts
+from dwctl.files import blaming
 from dwctl.login import log_in, who_am_i
 from dwctl.papers import now_unix_ms, read_papers
 from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
@@ -17,6 +18,7 @@ from dwctl.text import when
 from dwctl.trust import trust_file
 from dwd.base.errors import DwError, NotFound
 from dwd.base.units import DAY_SECONDS, natural, time_left
+from dwd.base.user_files import STANDARD_INPUT, read_secret
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -55,7 +57,8 @@ def login(
     as_json: JsonFlag = False,
 ) -> None:
     """Call a cluster with a token instead of a certificate. The secret is read from standard input."""
-    word = typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else sys.stdin.readline(1_024)
+    with blaming("standard input", code="context.no_token"):
+        word = typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
     who = log_in(address, authority, word, out)
     chosen = contexts.remember(out.resolve().name, out / "cluster.json")
     output(as_json).value(

@@ -20,6 +20,7 @@ from dwctl.text import revoked, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.escaping import shell_word
 from dwd.base.units import DAY_MS, time_left
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import operators_pb2
@@ -177,7 +178,7 @@ def _key(out: Path) -> bytes:
         )
     try:
         if (out / "operator.key").exists():
-            return (out / "operator.key").read_bytes()
+            return read_keys(out / "operator.key")
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         made = new_key()
         write_whole(out / "operator.key", made.decode(), mode=0o600)

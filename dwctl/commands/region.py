@@ -11,7 +11,7 @@ from dwctl.commands import failover
 from dwctl.jobs import DryRunFlag, WaitFlag, concluded, follow_job, run_job
 from dwctl.output import confirm
 from dwctl.plans import PLAN_SECONDS
-from dwctl.remote_keys import read_secret
+from dwctl.remote_keys import read_option_secret
 from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
@@ -83,7 +83,8 @@ def join(
     """Make this cluster a region. Users, keys, buckets and objects then travel both ways; users of one name are one."""
     confirm("Share all users, keys, buckets and objects with the federation, for good?", yes=yes)
     with admin(context) as client:
-        sink, token = output(as_json), read_secret(token_file)
+        sink = output(as_json)
+        token = read_option_secret("--token-file", token_file, code="remote.secret_file", code_if_empty="region.token")
         request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
         made = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
         _note_ignored(made, endpoints, as_json=as_json)

@@ -13,6 +13,7 @@ from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, 
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2
@@ -115,9 +116,9 @@ def remove(name: NameArgument, yes: YesFlag = False, context: ContextOption = No
 def read_authority(path: Path | None) -> bytes:
     """Raises NotFound."""
     try:
-        return b"" if path is None else path.read_bytes()
+        return b"" if path is None else read_keys(path, required=True)
     except OSError as error:
-        raise NotFound("remote.authority_file", f"cannot read {path}: {error}") from error
+        raise NotFound("remote.authority_file", f"cannot read {path}: {error.strerror}") from error
 
 
 def supports_of(remote: remotes_pb2.RemoteInfo) -> str:

@@ -8,12 +8,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.files import blaming
 from dwctl.output import print_exact
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import MIB, format_duration, percent_down
+from dwd.base.units import format_duration, percent_down
+from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import slos_pb2 as pb
@@ -83,7 +85,8 @@ def apply(
     as_json: JsonFlag = False,
 ) -> None:
     """Replace the applied objectives with those of a file. One of the same name overrides the tier's."""
-    source = _read(file)
+    with blaming(file, code="slo.file"):
+        source = read_text(file)
     with admin(context) as client:
         request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
         found = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
@@ -210,15 +213,6 @@ def _amount(count: float, unit: str) -> str:
     if unit == "seconds":
         return f"{count:.0f} s" if count < 60 else format_duration(count)
     return f"{count:,.0f} {unit.removesuffix('s') if count == 1 else unit}"
-
-
-def _read(path: Path) -> str:
-    try:
-        with path.open(encoding="utf-8") as stream:
-            return stream.read(MIB // 4)  # the node refuses far less
-    except (OSError, UnicodeDecodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise InvalidArgument("slo.file", f"cannot read {path}: {why}", hint="name a file of YAML") from error
 
 
 def _write(path: Path, content: bytes) -> None:

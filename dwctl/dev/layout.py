@@ -22,6 +22,7 @@ from dwctl.files import write_whole
 from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.base.escaping import shell_word
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
+from dwd.base.user_files import read_text
 
 NODES_MAX = 64
 ENV_PORTS = "DWCTL_DEV_PORTS"
@@ -166,7 +167,7 @@ def load_plan(folder: DevFolder) -> Plan:
 def _as_configured(folder: DevFolder, node: DevNode) -> DevNode:
     """The node where its settings put it. A file that cannot be read says nothing: its daemon will tell."""
     try:
-        listen = tomllib.loads(folder.config(node.name).read_text()).get("listen", {})
+        listen = tomllib.loads(read_text(folder.config(node.name))).get("listen", {})
         said = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
     except (OSError, ValueError, TypeError, AttributeError):
         return node

@@ -20,11 +20,13 @@ from dwd.advisories.online.nvd import Nvd
 from dwd.base.advisories import OSV_DUMP_URL
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.units import MIB
+from dwd.base.user_files import decode
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.security.signing_keys import read_signing_key, write_signing_key
 
 RECORD_BYTES_MAX = 4 * MIB
+DEPTH_MAX = 64
 RECORDS_MAX = 500_000
 _SUFFIXES = (".json", ".yaml")
 
@@ -65,7 +67,8 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
         for number, (name, content) in enumerate(_files(dump)):
             if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
                 raise _refused(dump, f"it is too large at {tamed(name)}")
-            record = read(OsvRecord, content if name.endswith(".json") else _yaml(content), tamed(name))
+            text = decode(content)
+            record = read(OsvRecord, text.encode() if name.endswith(".json") else _yaml(text), tamed(name))
             found += record.advisories()
             if (modified := int(record.modified.timestamp() * 1000)) <= now_unix_ms:
                 newest = max(newest, modified)
@@ -92,8 +95,13 @@ def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
                     yield name, member.read(RECORD_BYTES_MAX + 1)
 
 
-def _yaml(content: bytes) -> object:
+def _yaml(content: str) -> object:
     """Leaves every value a string: as a number, the version 1.10 would become 1.1."""
+    depth = 0
+    for event in yaml.parse(content, yaml.CBaseLoader):  # the loader recurses in C, where nothing checks the stack
+        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+        if depth > DEPTH_MAX:
+            raise yaml.YAMLError("a record is nested too deeply")
     return yaml.load(content, Loader=yaml.CBaseLoader)  # noqa: S506 - this loader makes only strings, lists and maps
 
 

@@ -15,6 +15,7 @@ from dwd.advisories.core.values import Component, Knowledge
 from dwd.advisories.online.asking import Online, ask
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.units import MIB
+from dwd.base.user_files import read_text
 
 TEXT_BYTES_MAX = 16 * MIB
 
@@ -38,14 +39,10 @@ async def knowledge_of(source: Offline | Online, components: Sequence[Component]
 def text_of(path: Path) -> str:
     """Raises InvalidArgument advisories.file."""
     try:
-        with path.open("rb") as stream:
-            content = stream.read(TEXT_BYTES_MAX + 1)
-        if len(content) <= TEXT_BYTES_MAX:
-            return content.decode()
-        why = "it is too large"
-    except (OSError, UnicodeDecodeError) as error:
-        why = str(error.strerror) if isinstance(error, OSError) else "it is not UTF-8"
-    raise InvalidArgument("advisories.file", f"cannot read {path}: {why}", hint="name another file")
+        return read_text(path, bytes_max=TEXT_BYTES_MAX)
+    except OSError as error:
+        message = f"cannot read {path}: {error.strerror}"
+        raise InvalidArgument("advisories.file", message, hint="name another file") from None
 
 
 def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:

@@ -1,20 +1,39 @@
-"""Reads a word that must be one of a few."""
+"""Reads a word that must be one of a few, in any letter case. Booleans are such words."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from enum import StrEnum
 from typing import TypeVar
 
 from dwd.base.errors import InvalidArgument
 
 Choice = TypeVar("Choice", bound=StrEnum)
+_BOOLEANS = dict.fromkeys(("true", "yes", "on", "enabled", "t", "y", "1"), True)
+_BOOLEANS |= dict.fromkeys(("false", "no", "off", "disabled", "f", "n", "0"), False)
 
 
 def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsaid: Collection[str] = ()) -> Choice:
     """Raises InvalidArgument with that code. Its hint names the choices, but for those that are `unsaid`."""
     try:
-        return choices(text)
+        return choices(spelled_as(text, choices))
     except ValueError:
         hint = f"say {', '.join(one for one in choices if one not in unsaid)}"
         raise InvalidArgument(code, f"there is no {what} {text[:40]!r}", hint=hint) from None
+
+
+def parse_boolean(text: str) -> bool | None:
+    """Returns None for a text that is neither true nor false."""
+    return _BOOLEANS.get(text.strip().lower())
+
+
+def spelled_as(text: str, words: Iterable[str]) -> str:
+    """Returns the one of `words` that the text means, or else the text. "True" means "on", and "KEY_USE" "key-use"."""
+    meaning = _meaning(text)
+    meant = [word for word in words if _meaning(word) == meaning]
+    return str(meant[0]) if len(meant) == 1 else text
+
+
+def _meaning(text: str) -> str | bool:
+    word = text.strip().lower().replace("_", "-")
+    return _BOOLEANS.get(word, word)

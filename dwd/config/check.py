@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import os
 import socket
-import ssl
 from collections.abc import Container, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -15,10 +14,11 @@ from pathlib import Path
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.escaping import shell_word
+from dwd.base.user_files import read_keys
 from dwd.config.faults import Fault
 from dwd.config.settings import Settings
 from dwd.config.values import Address
-from dwd.connections.tls import server_context
+from dwd.connections.tls import load_pair, server_context
 from dwd.runtime import portable
 from dwd.security import identity
 from dwd.security.fips import OpenSsl, require_fips
@@ -122,14 +122,14 @@ def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
 
 def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator[Fault]:
     try:
-        check_validity(load_certificate(certificate.read_bytes()), clock, what=str(certificate))
+        check_validity(load_certificate(read_keys(certificate)), clock, what=str(certificate))
     except DwError as error:
         yield Fault(path=f"tls.{listener}_certificate", message=error.message, hint=error.hint)
         return
     try:
-        server_context().load_cert_chain(certificate, key, password=_no_password)
-    except (ssl.SSLError, ValueError, OSError) as error:
-        reason = error.reason if isinstance(error, ssl.SSLError) else str(error)
+        load_pair(server_context(), read_keys(certificate), read_keys(key))
+    except OSError as error:
+        reason = getattr(error, "reason", None) or error
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not belong to {certificate}: {reason}")
     if key.stat().st_mode & 0o007:
         yield Fault(
@@ -137,16 +137,12 @@ def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator
         )
 
 
-def _no_password() -> str:
-    raise ValueError("the key is encrypted, and there is nobody to ask for its password")
-
-
 def _unreadable(path: Path) -> str | None:
     try:
-        with path.open("rb"):
-            return None
+        read_keys(path)
     except OSError as error:
         return error.strerror or "input/output error"
+    return None
 
 
 def _listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:

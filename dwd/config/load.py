@@ -8,7 +8,7 @@ Values of fields marked secret are never echoed, nor are values of unknown keys.
 from __future__ import annotations
 
 import difflib
-import tomllib
+import errno
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
@@ -18,6 +18,8 @@ from typing import Any, get_args
 from pydantic import BaseModel, ValidationError
 
 from dwd.base.errors import NotFound, StorageFailed
+from dwd.base.toml_text import parse_toml
+from dwd.base.user_files import read_text
 from dwd.config.accepted import broken_rule
 from dwd.config.faults import Fault, refuse
 from dwd.config.former_names import FormerName, modernize_file, modernize_variables
@@ -100,20 +102,19 @@ def fault_of(section: str, key: str, text: str) -> Fault | None:
 
 def _parse(path: Path) -> tuple[Tree, list[Fault]]:
     try:
-        with path.open("rb") as stream:
-            content = stream.read(FILE_BYTES_MAX + 1)
+        return parse_toml(read_text(path, bytes_max=FILE_BYTES_MAX)), []
+    except ValueError as error:
+        return {}, [_file_fault(message=f"is not TOML: {error}")]
     except FileNotFoundError as error:
         raise NotFound(
             "config.missing", f"there is no {path}", hint="`dwd config` prints one that explains every key"
         ) from error
     except OSError as error:
+        if error.errno == errno.EFBIG:
+            return {}, [_file_fault(message=f"is larger than {FILE_BYTES_MAX} bytes")]
+        if error.errno == errno.EILSEQ:
+            return {}, [_file_fault(message=f"is not TOML: {error.strerror}")]
         raise StorageFailed("config.unreadable", f"cannot read {path}: {error.strerror}") from error
-    if len(content) > FILE_BYTES_MAX:
-        return {}, [_file_fault(message=f"is larger than {FILE_BYTES_MAX} bytes")]
-    try:
-        return tomllib.loads(content.decode("utf-8-sig")), []  # editors of other systems begin a file with a mark
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        return {}, [_file_fault(message=f"is not TOML: {error}")]
 
 
 def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:

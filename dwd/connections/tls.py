@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import ssl
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 
 from dwd.base.crypto_policy import TLS_SUITES, TLS_VERSION_MIN
+from dwd.runtime import portable
 
 CONTEXTS_KEPT_MAX = 16
 
@@ -35,6 +38,12 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
     return context
 
 
+def load_pair(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
+    """Gives the context a certificate chain and its key, both in PEM. Raises ssl.SSLError, OSError."""
+    with _in_memory(chain) as chain_path, _in_memory(key) as key_path:
+        context.load_cert_chain(chain_path, key_path, password=_no_password)
+
+
 def shakes_hands(server: ssl.SSLContext, suites: str) -> bool:
     """Returns whether the server takes a client of TLS 1.2 that offers these suites. All of it happens in memory."""
     offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -57,3 +66,16 @@ def _restricted(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion[f"TLSv{TLS_VERSION_MIN.replace('.', '_')}"]
     context.set_ciphers(TLS_SUITES)
     return context
+
+
+@contextmanager
+def _in_memory(content: bytes) -> Iterator[str]:
+    """Yields a path, because OpenSSL wants one. The content reaches no disk."""
+    with os.fdopen(portable.memory_file("dwd-tls"), "wb") as memory:
+        memory.write(content)
+        memory.flush()
+        yield f"/proc/self/fd/{memory.fileno()}"
+
+
+def _no_password() -> str:
+    raise ssl.SSLError(ssl.SSL_ERROR_SSL, "the key is encrypted, and there is nobody to ask for its password")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError
+from dwd.base.user_files import read_keys
 from dwd.diagnosis import measuring, system
 from dwd.diagnosis.core.machine import Disk, Listener, Machine
 from dwd.diagnosis.file_system import disk_fallbacks
@@ -76,7 +77,7 @@ class Installation:
         path = Path(listener.certificate)
         try:
             life = life_of(
-                load_certificate(await self.probes.run(f"read {path}", path.read_bytes, seconds=LOOK_SECONDS))
+                load_certificate(await self.probes.run(f"read {path}", lambda: read_keys(path), seconds=LOOK_SECONDS))
             )
         except DwError:  # the listener keeps the certificate that it has, and logs why
             return listener

@@ -19,9 +19,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.escaping import shell_word
 from dwd.base.exits import Exit, exit_code, report
+from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
 from dwd.node import cli_slot
 from dwd.node.cli_formats import about, examine, migrate, trial
@@ -150,7 +151,11 @@ def join(
         from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
-    text = sys.stdin.readline().strip() if token == "-" else token  # noqa: S105 - the conventional name of stdin
+    try:
+        text = read_secret(token) if token == STANDARD_INPUT else token
+    except OSError as error:
+        message = f"standard input holds no token: {error.strerror}"
+        raise InvalidArgument("token.malformed", message, hint="`dwctl node join-token` makes one") from None
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
     named = f" --config {shell_word(config)}" if config else ""

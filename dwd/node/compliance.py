@@ -13,6 +13,7 @@ from dwd.admin.rpc.compliance.door import CanaryDoor
 from dwd.admin.settings.catalogue import CATALOGUE
 from dwd.attestation.reviews import Reviews
 from dwd.base.compliance import Check, CheckId
+from dwd.base.user_files import read_keys
 from dwd.classification.crypto import KeyAges
 from dwd.compliance.assessor import Assessor
 from dwd.compliance.canary import Canary, S3Door
@@ -119,7 +120,7 @@ async def assessing(
 
 def _fingerprint(chain: Path) -> bytes:
     """Returns the SHA-256 of the first certificate. The canary trusts that one, whatever names it has."""
-    text = chain.read_text(errors="replace")
+    text = read_keys(chain).decode()
     begin = text.index(ssl.PEM_HEADER)
     first = text[begin : text.index(ssl.PEM_FOOTER, begin)] + ssl.PEM_FOOTER
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first)).digest()

@@ -16,6 +16,7 @@ from dwd.admin.rpc.issuing import Admitted, ask_for_operator
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import hex_id
+from dwd.base.user_files import read_keys, read_text
 from dwd.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.runtime import portable
@@ -41,7 +42,7 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
     identity = identities.load(paths_of(settings).identity, clock=clock)
     key_file = out / "operator.key"
     if portable.exists(key_file):
-        key = key_file.read_bytes()
+        key = read_keys(key_file)
         request = request_for(key)
     else:
         made = request_certificate()
@@ -78,6 +79,6 @@ def _own_addresses(settings: Settings) -> dict[str, str]:
 def _is_context(path: Path) -> bool:
     """Whether a context is there, which may know more than is written here: it stays."""
     try:
-        return "operator" in json.loads(path.read_text())
+        return "operator" in json.loads(read_text(path))
     except (OSError, ValueError, TypeError, DwError):
         return False

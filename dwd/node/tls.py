@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import ssl
 from pathlib import Path
 
 import structlog
 
 from dwd.base.errors import InvalidArgument
-from dwd.connections.tls import server_context
+from dwd.base.user_files import read_keys
+from dwd.connections.tls import load_pair, server_context
 from dwd.runtime.worker import Progress
 
 RELOAD_SECONDS = 30.0
@@ -29,7 +29,7 @@ class ReloadingTls:
         self._seen = self._stamps()
         try:
             self.chain = self._load()
-        except (OSError, ssl.SSLError) as error:
+        except OSError as error:
             raise InvalidArgument(
                 "node.bad_certificate",
                 f"the {listener} listener cannot use {certificate} with {key}: {error}",
@@ -41,7 +41,7 @@ class ReloadingTls:
         if stamps != self._seen:
             try:
                 self.chain = self._load()
-            except (OSError, ssl.SSLError) as error:
+            except OSError as error:
                 _log.error("keeping the old certificate", certificate=str(self._certificate), error=str(error))
             else:
                 _log.info("certificate reloaded", certificate=str(self._certificate))
@@ -50,8 +50,9 @@ class ReloadingTls:
 
     def _load(self) -> bytes:
         """Returns the certificates as PEM."""
-        self.context.load_cert_chain(self._certificate, self._key)
-        return self._certificate.read_bytes()
+        chain = read_keys(self._certificate)
+        load_pair(self.context, chain, read_keys(self._key))
+        return chain
 
     def _stamps(self) -> tuple[tuple[int, int], ...]:
         found = []

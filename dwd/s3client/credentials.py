@@ -10,6 +10,7 @@ from typing import Protocol
 from dwd.base.aws_profile import CONFIG_FILE, CREDENTIALS_FILE, AwsKeys, keys_in_environment, keys_in_profile
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
+from dwd.base.user_files import read_text
 from dwd.s3client.core.requests import Keys
 
 LOOK_SECONDS = 300.0
@@ -86,6 +87,6 @@ def _text(place: tuple[str, str]) -> str:
     variable, below_home = place
     path = Path(os.environ.get(variable) or Path.home() / below_home).expanduser()
     try:
-        return path.read_text()
+        return read_text(path)
     except OSError:
         return ""

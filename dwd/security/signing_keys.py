@@ -9,10 +9,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import AlreadyExists, InvalidArgument
+from dwd.base.user_files import read_keys
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
-
-KEY_BYTES_MAX = 4_096
 
 
 def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
@@ -27,8 +26,7 @@ def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
 def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
     """Raises InvalidArgument, whose hint names the command `keygen`."""
     try:
-        with path.open("rb") as stream:
-            key = serialization.load_pem_private_key(stream.read(KEY_BYTES_MAX), password=None)
+        key = serialization.load_pem_private_key(read_keys(path), password=None)
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, Ed25519PrivateKey):

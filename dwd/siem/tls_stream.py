@@ -10,14 +10,12 @@ Source: RFC 5425, section 4.4; RFC 2525, section 2.17.
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 import ssl
 from contextlib import suppress
 
 from dwd.connections.http import acknowledged_bytes
-from dwd.connections.tls import new_client_context
-from dwd.runtime import portable
+from dwd.connections.tls import load_pair, new_client_context
 
 READ_BYTES = 16_384
 
@@ -26,10 +24,7 @@ def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
     """`identity` is empty, or a certificate and its key in PEM. It blocks. Raises ssl.SSLError."""
     context = new_client_context(authority)
     if identity:
-        with os.fdopen(portable.memory_file("dwd-siem"), "w") as memory:  # OpenSSL wants a path, but no disk
-            memory.write(identity)
-            memory.flush()
-            context.load_cert_chain(f"/proc/self/fd/{memory.fileno()}", password=lambda: "")
+        load_pair(context, identity.encode(), identity.encode())
     return context
 
 

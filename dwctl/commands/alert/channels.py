@@ -8,13 +8,14 @@ import typer
 
 from dwctl.commands.remote import AuthorityOption, read_authority
 from dwctl.output import confirm
-from dwctl.remote_keys import STANDARD_INPUT, read_option_secret
+from dwctl.remote_keys import read_option_secret
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
+from dwd.base.user_files import STANDARD_INPUT
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alert_channels_pb2
@@ -73,8 +74,8 @@ def add(
         raise InvalidArgument("alert.channel", "only one secret can come from standard input", hint="use a file")
     if "@" in endpoint or "?" in endpoint:
         raise InvalidArgument("alert.channel", "--endpoint takes no secret", hint="see --url-file and --secret-file")
-    secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file")
-    url = read_option_secret("--url-file", url_file, code="alert.secret_file")
+    secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file", code_if_empty="alert.channel")
+    url = read_option_secret("--url-file", url_file, code="alert.secret_file", code_if_empty="alert.channel")
     priorities = dict(one.partition("=")[::2] for one in priority or ())
     with admin(context) as client:
         pb = client.alert_channels_pb

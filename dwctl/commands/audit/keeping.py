@@ -15,7 +15,7 @@ from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, 
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import MIB
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import audit_pb2
@@ -121,8 +121,8 @@ def add_anchor(
         raise InvalidArgument("dwctl.usage", "an anchor has one place", hint=hint)
     ((kind, place),), authority = places, b""
     if ca is not None:
-        with blaming(ca), ca.open("rb") as stream:
-            authority = stream.read(MIB)
+        with blaming(ca):
+            authority = read_keys(ca)
     with admin(context) as client:
         request = client.audit_pb.AddAnchorRequest(name=name, kind=kind, place=place, authority=authority)
         found = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)

@@ -17,6 +17,7 @@ from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.escaping import visible
+from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -56,12 +57,12 @@ def verify(
 
 def pinned_key(text: str) -> bytes:
     """Reads the value of --key. Raises InvalidArgument."""
-    from dwd.base.audit.verifier import read_key
+    from dwd.base.audit.verifier import KEY, parse_key
 
     if not text:
         raise InvalidArgument("audit.key", "a file cannot vouch for itself, so its key is needed", hint=_KEY_HINT)
     try:
-        return read_key(text)
+        return parse_key(text if KEY.fullmatch(text) else read_text(Path(text)))
     except (OSError, ValueError):
         raise InvalidArgument("audit.key", "that is neither a public key nor its file", hint=_KEY_HINT) from None
 

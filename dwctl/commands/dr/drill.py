@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dwctl.files import blaming
 from dwctl.invocation import Form
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, run_job, start_job
 from dwctl.output import confirm, print_exact
@@ -20,14 +21,14 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
 from dwd.base.signed_reports import FORMS, signature_of
-from dwd.base.units import DAY_SECONDS, MIB, format_duration, parse_duration
+from dwd.base.units import DAY_SECONDS, format_duration, parse_duration
+from dwd.base.user_files import read_bytes, read_keys
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
 
 app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
-FILE_BYTES_MAX = MIB
 ScenarioArgument = Annotated[str, typer.Argument(help="One of those in `dwctl drill list`.")]
 RepoOption = Annotated[str, typer.Option(help="The repository to restore from; needed where there are several.")]
 PolicyOption = Annotated[str, typer.Option(help="The policy whose backups are restored.")]
@@ -104,7 +105,9 @@ def run(
         raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
     if out and not wait:
         raise InvalidArgument("drill.arguments", "--out needs the drill's end", hint="use `dwctl drill report` later")
-    files, secret = _files(out), _read(identity) if identity else None
+    files = _files(out)
+    with blaming(str(identity), code="drill.file"):
+        secret = read_keys(identity, required=True) if identity else None
     with admin(context) as client:
         if dry_run:
             run_job(client, KIND, arguments, dry_run=True, force=force, as_json=as_json)
@@ -176,7 +179,9 @@ def check(
 
     if not re.fullmatch("[0-9a-fA-F]{64}", signer):
         raise InvalidArgument("drill.signer", "a signer has 64 hex digits", hint="see `dwctl drill list`")
-    if not is_signed(bytes.fromhex(signer), *signature_of(_read(file))):
+    with blaming(file, code="drill.file"):
+        content = read_bytes(file)
+    if not is_signed(bytes.fromhex(signer), *signature_of(content)):
         message = f"{file} was altered, or another key signed it"
         raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`")
     output(as_json).value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
@@ -308,14 +313,3 @@ def _files(paths: list[Path] | None) -> dict[Path, str]:
     if not set(files.values()) <= FORMS.keys():
         raise InvalidArgument("drill.format", "the name of a report ends in .json, .html or .pdf")
     return files
-
-
-def _read(path: Path) -> bytes:
-    try:
-        with path.open("rb") as stream:
-            content = stream.read(FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise InvalidArgument("drill.file", f"cannot read {path}: {error.strerror}") from error
-    if len(content) > FILE_BYTES_MAX:
-        raise InvalidArgument("drill.file", f"{path} is too large for a report or an identity")
-    return content

@@ -8,12 +8,13 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.files import blaming
 from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
+from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.repositories_pb2 import RepositoryInfo
@@ -59,13 +60,11 @@ def attach(
     """Use a repository that exists. It is read-only unless it is taken over. The cluster does not keep the identity."""
     if take_over:
         confirm(f"Take over {location}? The cluster that writes it now is refused from then on.", yes=yes)
-    try:
-        text = identity.read_text(errors="replace")
-    except OSError as error:
-        raise InvalidArgument("repository.bad_identity", f"{identity} cannot be read: {error.strerror}") from error
+    with blaming(identity, code="repository.bad_identity"):
+        text = read_keys(identity, required=True).decode()
     with admin(context) as client:
         request = client.repositories_pb.AddRepositoryRequest(
-            name=name, location=location, identity=text or "\n", take_over=take_over
+            name=name, location=location, identity=text, take_over=take_over
         )
         made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
     _print(made, f"next: dwctl backup list {name}", as_json=as_json)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.files import blaming
 from dwctl.jobs import WaitFlag
 from dwctl.output import Output, confirm, print_line
 from dwctl.runbooks import page
@@ -19,6 +18,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import format_duration
+from dwd.base.user_files import read_secret, read_text
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -32,7 +32,6 @@ StepOption = Annotated[str, typer.Option(help="Which step, where several wait.")
 SecretOption = Annotated[list[str] | None, typer.Option(help="A secret parameter as NAME=FILE; - is standard input.")]
 ScriptsFlag = Annotated[bool, typer.Option("--allow-scripts", help="Run the runbook's scripts on this machine.")]
 REHEARSE_SECONDS = 150.0
-FILE_CHARACTERS_MAX = 256 * 1024
 
 
 @app.command("list", epilog="Example: dwctl runbook list")
@@ -259,7 +258,7 @@ def _order(
     order: pb.RunbookOrder = client.runbooks_pb.RunbookOrder(
         runbook=_choice(runbook),
         parameters=_pairs(parameters),
-        secrets={name: _read(file, f"the file of {name}").rstrip("\r\n") for name, file in _pairs(secrets).items()},
+        secrets={name: _secret(name, file) for name, file in _pairs(secrets).items()},
         allow_scripts=scripts,
     )
     return order
@@ -269,19 +268,14 @@ def _choice(runbook: str) -> pb.RunbookChoice:
     from dwd.pb.admin.v1.runbooks_pb2 import RunbookChoice
 
     is_file = "/" in runbook or "." in runbook
-    return RunbookChoice(source=_read(runbook, runbook)) if is_file else RunbookChoice(name=runbook)
+    with blaming(runbook, code="runbook.file"):
+        return RunbookChoice(source=read_text(runbook)) if is_file else RunbookChoice(name=runbook)
 
 
-def _read(file: str, what: str) -> str:
-    """Reads a file. The error names `what`, because a secret may have been typed in place of its file."""
-    try:
-        if file == "-":
-            return sys.stdin.read(FILE_CHARACTERS_MAX)
-        with Path(file).open(encoding="utf-8") as stream:
-            return stream.read(FILE_CHARACTERS_MAX)
-    except (OSError, UnicodeError) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise InvalidArgument("runbook.file", f"{what} cannot be read: {why}") from None
+def _secret(name: str, file: str) -> str:
+    """The error does not name the file, because a secret may have been typed in its place."""
+    with blaming(f"the file of {name}", code="runbook.file"):
+        return read_secret(file, whole=True)
 
 
 def _pairs(words: list[str] | None) -> dict[str, str]:

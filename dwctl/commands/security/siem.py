@@ -62,7 +62,13 @@ def add(
     """Add a sink, which is sent the audit trail from now on. Its secret is kept sealed, and never shown again."""
     if "@" in endpoint or "?" in endpoint:
         raise InvalidArgument("siem.bad_sink", "the address takes no secret", hint="see --secret-file")
-    secret = read_option_secret("--secret-file", secret_file, code="siem.secret_file", whole=kind in {"syslog", "cef"})
+    secret = read_option_secret(
+        "--secret-file",
+        secret_file,
+        code="siem.secret_file",
+        code_if_empty="siem.bad_sink",
+        pem=kind in {"syslog", "cef"},
+    )
     with admin(context) as client:
         request = client.siem_pb.AddSinkRequest(
             name=name,

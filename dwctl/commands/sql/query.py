@@ -11,14 +11,15 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.sql.asking import QueryOptions, ask
+from dwctl.files import blaming
 from dwctl.output import can_ask
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import MIB, parse_duration
+from dwd.base.units import parse_duration
+from dwd.base.user_files import STANDARD_INPUT, decode, read_bytes
 
 app = typer.Typer()
 
-READ_BYTES_MAX = MIB
 """The node takes less, and says how much."""
 _PARAMETER = re.compile(r"\$?(?P<name>\w+)(?::(?P<kind>[a-z]+)(?P<listed>\[\])?)?=(?P<value>.*)", re.DOTALL)
 
@@ -72,7 +73,8 @@ def query(
         hint = "put the query into single quotes, because the shell replaces $name between double ones"
         raise _usage("there is a --param, but the query has no parameter", hint)
     if not prompts:
-        text = text or _read(file)
+        with blaming(file or "standard input", code="dwctl.usage"):
+            text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
     with admin(context) as client:
         run = partial(ask, client, output(as_json), options)
         if prompts:
@@ -95,23 +97,6 @@ def _parameters(words: list[str] | tuple[()]) -> dict[str, dict[str, object]]:
         items = [{"type": kind, "value": item} for item in value.split(",") if value]
         found[name] = {"type": "list", "items": items} if match["listed"] else {"type": kind, "value": value}
     return found
-
-
-def _read(file: Path | None) -> str:
-    name = "standard input" if file is None else str(file)
-    try:
-        if file is None:
-            data = sys.stdin.buffer.read(READ_BYTES_MAX + 1)
-        else:
-            with file.open("rb") as opened:
-                data = opened.read(READ_BYTES_MAX + 1)
-        if len(data) > READ_BYTES_MAX:
-            raise _usage(f"{name} is too long for a query", "send long lists and texts as parameters")
-        return data.decode("utf-8-sig")
-    except OSError as error:
-        raise _usage(f"cannot read {name}: {error.strerror}", "check the path") from error
-    except UnicodeDecodeError as error:
-        raise _usage(f"{name} is not UTF-8", "save the query as UTF-8") from error
 
 
 def _usage(message: str, hint: str) -> InvalidArgument:

@@ -9,7 +9,6 @@ until = 2027-03-31            # the last day, in UTC
 
 from __future__ import annotations
 
-import tomllib
 from datetime import date
 from typing import Annotated
 
@@ -19,6 +18,7 @@ from pydantic import ConfigDict, StringConstraints
 from dwd.advisories.core.foreign import Foreign, Word, read
 from dwd.advisories.core.values import Finding
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.toml_text import parse_toml
 
 DAYS_MAX = 366
 """No decision holds longer, so that somebody looks at it again."""
@@ -46,8 +46,8 @@ class _File(Foreign):
 def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
     """Raises InvalidArgument advisories.bad_ignore."""
     try:
-        found = read(_File, tomllib.loads(text), name).ignore
-    except tomllib.TOMLDecodeError as error:
+        found = read(_File, parse_toml(text), name).ignore
+    except ValueError as error:
         raise _refused(f"{name} is not TOML: {error}") from None
     except Corrupt as error:
         raise _refused(error.message) from None

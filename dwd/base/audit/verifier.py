@@ -40,6 +40,7 @@ TEXTS = (
     *("request_id", "code", "purpose", "before", "after", "detail"),
 )
 LINE_BYTES_MAX = 4 << 20
+KEY = re.compile("[0-9a-fA-F]{64}")
 READ_BYTES = 1 << 20
 
 _GENESIS = bytes(32)
@@ -331,9 +332,15 @@ def verify(chunks: Iterable[bytes], key: bytes, anchors: Iterable[tuple[int, byt
 
 def read_key(text: str) -> bytes:
     """Reads 64 hex digits, or a file that holds them. Raises ValueError, OSError."""
-    if not re.fullmatch("[0-9a-fA-F]{64}", text):
-        with Path(text).open(encoding="ascii") as file:
-            text = file.read(100)
+    if not KEY.fullmatch(text):
+        with Path(text).open("rb") as file:  # this program stands alone, so it cannot use the reader of dwd
+            content = file.read(400)
+        text = content.decode(json.detect_encoding(content))
+    return parse_key(text)
+
+
+def parse_key(text: str) -> bytes:
+    """Raises ValueError."""
     key = bytes.fromhex(text)
     if len(key) != 32:
         raise ValueError("a key has 64 hex digits")

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives import hpke
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.user_files import read_keys
 
-FILE_BYTES_MAX = 65536
 _PUBLIC = "dwd-recipient-"
 _SECRET = "DWD-IDENTITY-"  # noqa: S105 - this is only what stands before the secret
 _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_256_GCM)
@@ -65,8 +65,7 @@ def parse_identity(text: str) -> Identity:
 def read_identity(path: Path) -> Identity:
     """Reads an identity file, and blocks meanwhile. Raises InvalidArgument."""
     try:
-        with path.open(errors="replace") as stream:
-            return parse_identity(stream.read(FILE_BYTES_MAX))
+        return parse_identity(read_keys(path).decode())
     except OSError as error:
         raise InvalidArgument("repository.bad_identity", f"{path} cannot be read: {error.strerror}") from error
 

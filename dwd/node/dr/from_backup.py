@@ -11,6 +11,7 @@ from pathlib import Path
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.json_form import to_json
+from dwd.base.user_files import read_keys
 from dwd.dr.core.saved_control import SavedRemote
 from dwd.dr.repository.identities import Identity, read_identity
 from dwd.dr.repository.reader import Reader
@@ -55,7 +56,7 @@ def _remote() -> SavedRemote:
     """Returns the server that this machine's AWS settings name, so that every node can reach it."""
     profile, place, _ = of_this_host()
     keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
-    authority = Path(bundle).read_bytes() if bundle and not place.endpoint.startswith("http://") else b""
+    authority = read_keys(Path(bundle)) if bundle and not place.endpoint.startswith("http://") else b""
     if len(authority) > AUTHORITY_BYTES_MAX:
         hint = "let it hold only the server's authority; those of the system are trusted anyway"
         raise InvalidArgument("remote.certificate", "the file in AWS_CA_BUNDLE is too long", hint=hint)

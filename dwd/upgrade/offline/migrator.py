@@ -6,6 +6,7 @@ other waiting, and stays usable: a binary reads every format that it can migrate
 
 from __future__ import annotations
 
+from codecs import BOM_UTF8
 from collections.abc import Iterator, Sequence
 from contextlib import closing, nullcontext, suppress
 from dataclasses import dataclass, replace
@@ -16,6 +17,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, SafetyRefused
 from dwd.base.migrations import Description, Scope
 from dwd.base.releases import THIS
+from dwd.base.user_files import decode
 from dwd.devices.marker import lock_directory
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import rewrite
@@ -100,9 +102,9 @@ class Migrator:
         """
         began, renamings = self.clock.monotonic(), self.catalogue.renamings
         try:
-            text = self.files.read(path).decode()
-        except UnicodeDecodeError as error:
-            raise InvalidArgument("config.invalid", f"{path} is not UTF-8", hint="`dwd check-config`") from error
+            text = decode(content := self.files.read(path))
+        except OSError as error:
+            raise InvalidArgument("config.invalid", f"{path}: {error.strerror}", hint="`dwd check-config`") from error
         steps = [(one, Direction.BACKWARD) for one in reversed(renamings) if one.version > version]
         steps += [(one, Direction.FORWARD) for one in renamings if one.version <= version or dry_run]
         runs = list[Run]()
@@ -113,7 +115,7 @@ class Migrator:
             if rows and not any(run.migration.number == one.number for run in runs):
                 runs.append(Run(migration=one.description, direction=direction, target=path, rows=rows))
         if runs and not dry_run:
-            rewrite(path, text.encode())
+            rewrite(path, text.encode("utf-8-sig" if content.startswith(BOM_UTF8) else "utf-8"))
         return [replace(run, seconds=self.clock.monotonic() - began) for run in runs]
 
     def record(self, runs: Sequence[Run]) -> None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-import tomllib
 from collections.abc import Iterable
 from typing import Any
 
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.toml_text import parse_toml
 
 OCCURRENCES_MAX = 1_000
 _PROBE = "dwd_renaming_probe"
@@ -57,6 +57,6 @@ def _is_key(text: str, found: re.Match[str], path: str) -> bool:
 
 def _parsed(text: str) -> dict[str, Any]:
     try:
-        return tomllib.loads(text.removeprefix("\ufeff"))
-    except tomllib.TOMLDecodeError as error:
+        return parse_toml(text)
+    except ValueError as error:
         raise InvalidArgument("config.invalid", f"the file is not TOML: {error}", hint="`dwd check-config`") from error

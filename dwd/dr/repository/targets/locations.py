@@ -11,6 +11,7 @@ from pathlib import Path
 
 from dwd.base.aws_profile import DEFAULT_PROFILE, keys_in_environment
 from dwd.base.errors import InvalidArgument, NotFound, Unauthenticated
+from dwd.base.user_files import read_keys
 from dwd.connections.tls import client_context
 from dwd.dr.repository.targets.directory import DirectoryTarget
 from dwd.dr.repository.targets.port import Target
@@ -45,8 +46,9 @@ def of_this_host() -> tuple[str, Place, ssl.SSLContext | None]:
     profile = "" if keys_in_environment(os.environ) else said("AWS_PROFILE") or DEFAULT_PROFILE
     try:
         keys = host_keys(profile)
-        # With the newline, an empty file is an error and does not stand for the authorities of the system.
-        authority = client_context(Path(bundle).read_bytes() + b"\n") if (bundle := said("AWS_CA_BUNDLE")) else None
+        authority = (
+            client_context(read_keys(Path(bundle), required=True)) if (bundle := said("AWS_CA_BUNDLE")) else None
+        )
     except NotFound as error:
         hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
         raise Unauthenticated("remote.no_keys", f"no keys for S3 were found: {error.message}", hint=hint) from error

@@ -1,0 +1,20 @@
+"""Parses TOML that a person wrote."""
+
+from __future__ import annotations
+
+import tomllib
+from typing import Any
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Raises ValueError, and nothing else, however deep the nesting or long a number is."""
+    try:
+        found = tomllib.loads(text.removeprefix("\ufeff"))
+        repr(found)  # dotted keys and hex numbers pass the parser at any size, and would fail in a message
+    except tomllib.TOMLDecodeError:
+        raise
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    except ValueError:
+        raise ValueError("a number has too many digits") from None
+    return found

@@ -1,0 +1,122 @@
+"""Reads the files, and the standard input, that a person hands to dwd or dwctl. `tools/tidy.py` allows no other reader.
+
+Text is UTF-8, UTF-16 or UTF-32, with or without a byte order mark. A code page is never guessed, because a wrong guess
+would change a name or a password without a sign.
+
+Every function raises OSError. Its `strerror` says what is wrong and what to do, and quotes neither the content nor the
+path. Callers give it their own error code.
+"""
+
+from __future__ import annotations
+
+import codecs
+import errno
+import io
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
+from typing import BinaryIO
+
+from dwd.base.units import MIB, format_bytes
+
+STANDARD_INPUT = "-"
+BYTES_MAX = MIB
+_MARK = "\ufeff"
+_END_OF_FILE = "\x1a"
+"""The `copy` command of Windows appends it."""
+_ENCODINGS = (
+    ("utf-32-le", codecs.BOM_UTF32_LE, [True, False, False, False]),
+    ("utf-32-be", codecs.BOM_UTF32_BE, [False, False, False, True]),
+    ("utf-16-le", codecs.BOM_UTF16_LE, [True, False, True, False]),
+    ("utf-16-be", codecs.BOM_UTF16_BE, [False, True, False, True]),
+)
+"""Each has its mark, and says which of the first four bytes are not zero in a text that begins with ASCII."""
+
+Source = Path | str
+"""A file. The string "-" stands for standard input; a Path never does."""
+
+
+def read_bytes(source: Source, *, bytes_max: int = BYTES_MAX) -> bytes:
+    """Returns the content unchanged, as a signature needs it."""
+    with _opened(source) as stream:
+        return _bounded(stream.read(bytes_max + 1), bytes_max)
+
+
+def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
+    """Returns the text with Unix line ends."""
+    return _unix_lines(decode(read_bytes(source, bytes_max=bytes_max)))
+
+
+def read_keys(source: Source, *, required: bool = False) -> bytes:
+    """Returns certificates, keys or an identity in UTF-8, also from files that were joined.
+
+    These are written in ASCII, so bytes of a code page belong to comments and are left out.
+    With `required` an empty file is an error, for callers to whom no content would mean no key.
+    """
+    content = read_bytes(source, bytes_max=4 * BYTES_MAX)
+    text = content.decode(_encoding(content), "ignore")
+    text = _unix_lines(text.translate(dict.fromkeys(map(ord, f"{_MARK}{_END_OF_FILE}\0\ufffd"))))
+    if required and not text.strip():
+        raise OSError(errno.ENODATA, "it is empty")
+    return text.encode()
+
+
+def read_secret(source: Source, *, whole: bool = False) -> str:
+    """Returns the first line without the spaces around it, or the `whole` text without its last line ends.
+
+    It is never blank. A line is returned as soon as it is typed.
+    """
+    if whole:
+        secret = read_text(source).rstrip("\n")
+    else:
+        with _opened(source) as stream:
+            content = stream.readline(BYTES_MAX + 1)
+            if _encoding(content) != "utf-8":  # there the byte of a line end is only a part of a character
+                content += stream.read(BYTES_MAX)
+        secret = _unix_lines(decode(_bounded(content, BYTES_MAX))).partition("\n")[0].strip()
+    if not secret.strip():
+        raise OSError(errno.ENODATA, "it is empty" if whole else "its first line is empty")
+    if "\ufffd" in secret:
+        raise OSError(errno.EILSEQ, "an editor has replaced a character of it; write it again as UTF-8")
+    return secret
+
+
+def decode(content: bytes) -> str:
+    """Returns the text without its byte order mark. Line ends stay as they are."""
+    encoding = _encoding(content)
+    try:
+        good, zero, _ = content.decode(encoding).partition("\0")
+        if not zero:
+            return good.lstrip(_MARK).removesuffix(_END_OF_FILE)
+    except UnicodeDecodeError as error:
+        good = content[: error.start].decode(encoding)
+    line = _unix_lines(good).count("\n") + 1
+    raise OSError(errno.EILSEQ, f"it is not {encoding[:6].upper()} in line {line}; save it as UTF-8")
+
+
+def _opened(source: Source) -> AbstractContextManager[BinaryIO]:
+    if source != STANDARD_INPUT:
+        try:
+            return Path(source).open("rb")
+        except ValueError:
+            raise OSError(errno.EINVAL, "no file can have that name") from None
+    if isinstance(sys.stdin, io.StringIO):
+        return io.BytesIO(sys.stdin.read().encode())
+    if not hasattr(sys.stdin, "buffer"):
+        raise OSError(errno.EBADF, "standard input is closed")
+    return nullcontext(sys.stdin.buffer)
+
+
+def _encoding(content: bytes) -> str:
+    start = [bool(byte) for byte in content[:4]]
+    return next((name for name, mark, shape in _ENCODINGS if content.startswith(mark) or start == shape), "utf-8")
+
+
+def _bounded(content: bytes, bytes_max: int) -> bytes:
+    if len(content) > bytes_max:
+        raise OSError(errno.EFBIG, f"it is too large: the limit is {format_bytes(bytes_max)}")
+    return content
+
+
+def _unix_lines(text: str) -> str:
+    return text.replace("\r\n", "\n").replace("\r", "\n")
