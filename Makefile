@@ -108,7 +108,7 @@ contracts: $(READY)
 	$(VENV)/bin/lint-imports --no-cache
 
 tidy: $(READY)
-	$(PY) tools/tidy.py
+	$(PY) -m tools.tidy
 
 type: $(READY) ## mypy --strict
 	$(PY) -m mypy

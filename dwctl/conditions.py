@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dwctl.session import STATUS_SECONDS, cluster_status
 from dwctl.upgrades.finding import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
-from dwd.base.units import format_duration, parse_duration
+from dwd.base.quantities import parse_duration, plain_duration
+from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -33,9 +35,11 @@ Look = Callable[["AdminClient"], Seen]
 def parse_condition(text: str) -> Look:
     """Returns what looks at the condition once. Raises InvalidArgument."""
     for form, look in _FORMS.items():
-        pattern = re.sub(r"=(.+)", r"=(\1)", form).replace("NAME", "([^=<]+)").replace("TIME", r"(\d{1,9}[smhd])")
-        if match := re.fullmatch(pattern, text):
-            return _bound(look, match.groups())
+        pattern = re.sub(r"=(.+)", r"=(\1)", form).replace("NAME", "([^=<]+)").replace("TIME", "(.+)")
+        if match := re.fullmatch(pattern, text, re.IGNORECASE):
+            *names, last = match.groups()
+            with suppress(InvalidArgument):
+                return _bound(look, (*names, plain_duration(last) if "TIME" in form else last.lower()))
     raise InvalidArgument("dwctl.condition", f"not a condition: {text[:80]!r}", hint=f"there are: {'  '.join(FORMS)}")
 
 

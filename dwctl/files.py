@@ -16,7 +16,7 @@ BAD_FILE = "dwctl.file"
 @contextmanager
 def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
     """Replace `path` in one step: readers see the old or the new, never a part; `mode` holds from the first instant."""
-    scratch = path.with_name(f".{path.name}.{os.getpid()}")
+    scratch = path.parent / f".{path.name}.{os.getpid()}"
     scratch.unlink(missing_ok=True)
     try:
         with os.fdopen(os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as stream:

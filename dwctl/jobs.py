@@ -18,9 +18,11 @@ import typer
 from dwctl.invocation import current
 from dwctl.job_display import Seen, Show, display
 from dwctl.output import Output, confirm
+from dwctl.papers import now_unix_ms
 from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
 from dwctl.session import as_document, output
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
+from dwd.base.job_arguments import normalized
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -65,7 +67,9 @@ def run_job(
     with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
     """
     sink = output(as_json)
-    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=arguments, force=force)
+    request = client.jobs_pb.StartJobRequest(
+        kind=kind, arguments=normalized(kind, arguments, now_unix_ms()), force=force
+    )
     plan = ask_plan(client, request)
     agreed = _named_plan(client, plan)
     if dry_run or current().dry_run:
@@ -91,7 +95,9 @@ def start_job(
 ) -> str:
     """The job's id, for whoever shows its own plan or none. `agreed`: the hash of a plan that was shown."""
     sink = output(as_json)
-    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=arguments, force=force)
+    request = client.jobs_pb.StartJobRequest(
+        kind=kind, arguments=normalized(kind, arguments, now_unix_ms()), force=force
+    )
     if current().dry_run:
         _print_plan(ask_plan(client, request), sink)
         raise typer.Exit

@@ -9,7 +9,8 @@ import typer
 from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwd.base.errors import InvalidArgument, VersionRefused
-from dwd.base.units import format_bytes, parse_bytes
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient

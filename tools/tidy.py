@@ -1,4 +1,4 @@
-"""House rules that no other tool checks: sizes, forbidden words, dead modules, circles, traces of machines.
+"""House rules that no other tool checks: sizes, forbidden words, dead modules, circles, readers, traces of machines.
 
 Prints one line for each breach and exits 1 if there is any. Generated code (`dwd/pb`) is exempt from all but the last.
 """
@@ -16,6 +16,8 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
+
+from tools.file_readers import own_readers
 
 ROOT = Path(__file__).resolve().parent.parent
 PRODUCT = ("dwd", "dwctl")
@@ -86,6 +88,8 @@ def found(root: Path, names: list[str]) -> Iterator[str]:
                 continue
             if name.split("/")[0] in SHOWN:
                 yield from product_rules(name, text, trees[name])
+            if name.split("/")[0] in PRODUCT:
+                yield from own_readers(name, walked(trees[name]))
     yield from dead_modules(trees)
     yield from circles(trees)
 

@@ -3,8 +3,8 @@
 typer imports pydantic to check any value, which costs more than importing grpc. Text, small numbers, choices and
 defaults need no such check. Everything else, and everything that is wrong, still goes to typer.
 
-Hazard: this sets a private attribute of typer's parameters. If typer drops it, dwctl only starts more slowly, and a
-test says so.
+Hazard: this sets a private attribute of typer's parameters. If typer drops it, dwctl starts more slowly and
+loses the spellings of `dwctl.cmdline.spellings`. Tests say so.
 """
 
 from __future__ import annotations
@@ -13,22 +13,31 @@ import re
 from enum import Enum, EnumType
 from typing import Any
 
+from dwctl.cmdline.spellings import respelled
+
 _NOT_PLAIN = object()
 
 
 class _Reader:
+    def __init__(self, verb: str) -> None:
+        self._verb = verb
+
     def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
+        value = respelled(self._verb, param, value)
         found = _plain(value, param)
         if found is not _NOT_PLAIN:
             return found
         param._runtime_param = None  # noqa: SLF001 - typer then makes its own
-        return param.get_runtime_param().coerce(value, param=param, ctx=ctx)
+        try:
+            return param.get_runtime_param().coerce(value, param=param, ctx=ctx)
+        finally:
+            param._runtime_param = self  # noqa: SLF001
 
 
-def read_plainly(command: Any) -> None:
+def read_plainly(command: Any, verb: str = "") -> None:
     for parameter in command.params:
         if parameter.type_descriptor.parameter_info.parser is None:
-            parameter._runtime_param = _Reader()  # noqa: SLF001
+            parameter._runtime_param = _Reader(verb)  # noqa: SLF001
 
 
 def _plain(value: Any, parameter: Any) -> Any:

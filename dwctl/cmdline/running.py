@@ -42,11 +42,6 @@ def run(load: Load, words: Sequence[str]) -> int:
     except UsageError as error:
         hint = _usage_hint(name, command)
         raise InvalidArgument("dwctl.usage", error.format_message().rstrip("."), hint=hint) from error
-    except UnicodeEncodeError as error:  # the name of a file may be any bytes, but nothing that a request carries
-        if error.encoding != "utf-8" or not any(error.object in word for word in rest):
-            raise
-        message = f"{error.object[:40]!a} is not UTF-8"
-        raise InvalidArgument("dwctl.usage", message, hint="names and keys are UTF-8; check the locale") from error
     return Exit.DONE
 
 

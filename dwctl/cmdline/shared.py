@@ -20,12 +20,13 @@ from typing import Annotated, Any
 import typer
 
 from dwctl.cmdline import effects
+from dwctl.cmdline.bad_values import refusing_bad_values
 from dwctl.dry_run import Withheld
 from dwctl.invocation import Form, Invocation, invoked
 from dwctl.output import Output
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.exits import exit_code
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 PREFIX = "shared_"
 
@@ -76,7 +77,8 @@ def equip(verb: str, command: Any) -> None:
             try:
                 if invocation.dry_run and verb in effects.LOCAL:
                     _withhold_local(verb, given)
-                callback(**given)
+                with refusing_bad_values(verb, given.values()):
+                    callback(**given)
             except Withheld as withheld:
                 sink.value(withheld.document(), "\n".join(withheld.lines()))
                 sink.note("dry run: nothing was changed, and it was not checked whether this would succeed")

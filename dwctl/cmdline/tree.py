@@ -33,7 +33,7 @@ def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     for verb, command in verbs(root):
         command.add_help_option = False
         equip(verb, command)
-        read_plainly(command)
+        read_plainly(command, verb)
     return root
 
 

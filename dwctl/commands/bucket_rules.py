@@ -13,7 +13,8 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.exits import Exit
-from dwd.base.units import MIB, format_bytes, parse_bytes
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import MIB, format_bytes
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:

@@ -16,7 +16,8 @@ from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.escaping import visible
 from dwd.base.ids import parse_event_name
-from dwd.base.units import first_few, parse_duration
+from dwd.base.instants import parse_since
+from dwd.base.units import first_few
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -34,7 +35,7 @@ STALE = "control has no leader that answers: this is one node's copy, and newer 
 
 def events(
     event: Annotated[str, typer.Argument(help="Show this event with its causes and effects, like e142.")] = "",
-    since: Annotated[str, typer.Option(help="All events of so long a time, like 30m, 2h or 7d.")] = "",
+    since: Annotated[str, typer.Option(help="All events from then on, like 2h, 7d or 2026-03-01.")] = "",
     node: Annotated[str, typer.Option(help="Only about this node.")] = "",
     device: Annotated[str, typer.Option(help="Only about this device.")] = "",
     bucket: Annotated[str, typer.Option(help="Only about this bucket.")] = "",
@@ -60,7 +61,7 @@ def events(
     if shard is not None:
         wanted["shard"] = shard
     if since:
-        wanted["since_unix_ms"] = max(1, now_unix_ms() - parse_duration(since) * 1000)
+        wanted["since_unix_ms"] = parse_since(since, now_unix_ms(), code="units.duration")
     if event and (wanted or follow or limit is not None):
         raise InvalidArgument("dwctl.usage", "one event is shown as it is", hint="leave out the event or the options")
     with admin(context) as client:

@@ -16,7 +16,7 @@ from dwctl.tables import Table, for_terminal
 from dwctl.watching import follow, show
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument
 from dwd.base.exits import Exit
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient

@@ -12,8 +12,11 @@ from dwctl.papers import now_unix_ms
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, fill_zeros, output
 from dwctl.watching import follow, show
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.quantities import (
+    parse_rate,
+)
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes, parse_bytes
+from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -135,7 +138,7 @@ def pace(
     as_json: JsonFlag = False,
 ) -> None:
     """Show or set how fast all nodes repair and move, and the exposure objective."""
-    wanted = None if not rate else rate if rate == "auto" else str(parse_bytes(rate))
+    wanted = None if not rate else rate if rate == "auto" else str(parse_rate(rate))
     with admin(context) as client:
         request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
         reply = client.change(client.healing.SetHealing, request)

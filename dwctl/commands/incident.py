@@ -10,7 +10,7 @@ from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.units import parse_time
+from dwd.base.instants import parse_time
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import incidents_pb2 as pb

@@ -9,7 +9,7 @@ import typer
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 app = typer.Typer(name="maintenance", help="Nodes that will be away for a while: on, off.", no_args_is_help=True)
 NodesArgument = Annotated[list[str] | None, typer.Argument(metavar="NODE...", help="Their names or ids.")]

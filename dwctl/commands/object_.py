@@ -84,8 +84,9 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
     if file == "-":
         print_bytes(_received(parts, bucket, key, None))
         return
-    target = Path(file)
-    partial = target.with_name(f".{target.name}.{os.getpid()}.part")
+    if (target := Path(file)).is_dir():
+        raise InvalidArgument("dwctl.file", f"{target} is a directory", hint="name the file to write")
+    partial = target.parent / f".{target.name}.{os.getpid()}.part"
     try:
         with partial.open("wb") as stream, sink.progress() as progress:
             task = progress.add_task(f"get {visible(key)}", total=None)

@@ -12,7 +12,8 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.escaping import visible
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.base.units import format_bytes, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import format_bytes
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import browsing_pb2 as pb

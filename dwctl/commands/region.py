@@ -84,7 +84,9 @@ def join(
     confirm("Share all users, keys, buckets and objects with the federation, for good?", yes=yes)
     with admin(context) as client:
         sink = output(as_json)
-        token = read_option_secret("--token-file", token_file, code="remote.secret_file", code_if_empty="region.token")
+        token = read_option_secret(
+            "--token-file", token_file, code="remote.secret_file", code_if_empty="token.malformed"
+        )
         request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
         made = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
         _note_ignored(made, endpoints, as_json=as_json)

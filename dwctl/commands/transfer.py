@@ -11,7 +11,8 @@ from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, 
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_bytes, format_duration, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import format_bytes, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2

@@ -13,7 +13,7 @@ from dwctl.conditions import FORMS, Look, Seen, parse_condition
 from dwctl.output import Output
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import DwError
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job/j142=ended 'lag<5s'"
 

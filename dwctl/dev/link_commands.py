@@ -17,7 +17,10 @@ from dwctl.dev.links import LinkState, Pair, Rule
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_bytes, parse_bytes
+from dwd.base.quantities import (
+    parse_rate,
+)
+from dwd.base.units import format_bytes
 
 DELAY_MS_MAX = 60_000
 app = typer.Typer(name="link", help="The links between regions: show, cut, slow down, heal.", no_args_is_help=True)
@@ -102,7 +105,7 @@ def rate(
     as_json: JsonFlag = False,
 ) -> None:
     """Make a link narrow."""
-    limit = parse_bytes(size.removesuffix("/s"))
+    limit = parse_rate(size.removesuffix("/s"))  # here "Mb/s" has always meant bytes
     _change(folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit), as_json=as_json)
 
 

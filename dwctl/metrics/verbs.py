@@ -16,7 +16,11 @@ from dwctl.tables import Column, Table, table
 from dwctl.terminal import has_colours, width_of
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import first_few, parse_duration
+from dwd.base.instants import parse_since
+from dwd.base.quantities import (
+    parse_duration,
+)
+from dwd.base.units import first_few
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -45,7 +49,7 @@ ByOption = Annotated[list[str] | None, typer.Option(help="A series for each valu
 CombineOption = Annotated[str, typer.Option(help="How the other series become one: sum, max, min or mean.")]
 WindowOption = Annotated[str, typer.Option(help="The time that each point sums up, like 5m; default: the step.")]
 StepOption = Annotated[str, typer.Option(help="The time between two points, like 1m.")]
-UntilOption = Annotated[str, typer.Option(help="End so long ago, like 2h.")]
+UntilOption = Annotated[str, typer.Option(help="End then, like 2h or 2026-03-01T22:00Z.")]
 
 
 @app.command("list", epilog="Example: dwctl metrics list; dwctl metrics list raft")
@@ -70,7 +74,7 @@ def query(
     by: ByOption = None,
     combine: CombineOption = "sum",
     window: WindowOption = "",
-    since: Annotated[str, typer.Option(help="Points from so long ago, like 3h; default: only the last.")] = "",
+    since: Annotated[str, typer.Option(help="Points from then on, like 3h; default: only the last.")] = "",
     until: UntilOption = "",
     step: StepOption = "",
     promql: Annotated[bool, typer.Option("--promql", help="Print how to ask Prometheus the same.")] = False,
@@ -85,6 +89,8 @@ def query(
         sink.value(as_document(found), found.results[0].promql)
         return
     sink.table(_values(found, for_people=sink.on_terminal), as_document(found))
+    if where and not found.results[0].series:
+        sink.note("no series fits --where: --by LABEL shows the values that a label has")
     note_unreachable(sink, found)
 
 
@@ -96,7 +102,7 @@ def graph(
     by: ByOption = None,
     combine: CombineOption = "sum",
     window: WindowOption = "",
-    since: Annotated[str, typer.Option(help="Begin so long ago, like 3h or 30d.")] = "1h",
+    since: Annotated[str, typer.Option(help="Begin then, like 3h, 30d or 2026-03-01.")] = "1h",
     until: UntilOption = "",
     step: StepOption = "",
     height: Annotated[int, typer.Option(min=4, max=100, help="The lines of the plot, at most.")] = 13,
@@ -126,14 +132,23 @@ def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None
 
 def history_seconds(text: str) -> int:
     """Returns the seconds of "3h", and 0 for no text. Raises InvalidArgument."""
-    seconds = parse_duration(text) if text else 0
+    return _within_history(text, parse_duration(text)) if text else 0
+
+
+def seconds_since(text: str) -> int:
+    """Returns how long ago an instant was, and 0 for no text. Raises InvalidArgument."""
+    now = now_unix_ms()
+    return _within_history(text, (now - parse_since(text, now, code="units.duration")) // 1000) if text else 0
+
+
+def _within_history(text: str, seconds: int) -> int:
     if seconds > DAYS_MAX * 86_400:
         raise InvalidArgument("dwctl.usage", f"{text} is too long", hint=f"the history goes back {DAYS_MAX} days")
     return seconds
 
 
 def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
-    back, end_back = history_seconds(since), history_seconds(until)
+    back, end_back = seconds_since(since), seconds_since(until)
     if since and back <= end_back:
         raise InvalidArgument("dwctl.usage", "that span of time is empty", hint="make --since longer than --until")
     return {
@@ -166,7 +181,8 @@ def _query(
         if matcher is None:
             hint = "write it like node=n1, status!=200 or status=~5.."
             raise InvalidArgument("dwctl.usage", f"{text[:64]!r} is no condition on a label", hint=hint)
-        made.where.add(label=matcher[1], match=matcher[2], value=matcher[3])
+        value = re.sub(r'^"(.*)"$', r"\1", matcher[3])  # PromQL has the quotes
+        made.where.add(label=matcher[1].lower(), match=matcher[2], value=value)
     return made
 
 

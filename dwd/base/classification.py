@@ -131,7 +131,7 @@ def lowers(before: Classes, after: Classes) -> bool:
 
 def parse_class(text: str) -> DataClass:
     """Raises InvalidArgument classification.no_such_class."""
-    return parse_choice(DataClass, text.lower(), "data class", "classification.no_such_class")
+    return parse_choice(DataClass, text, "data class", "classification.no_such_class")
 
 
 def encode_classification(value: Classification) -> bytes:

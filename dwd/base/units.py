@@ -1,4 +1,4 @@
-"""Sizes, counts and times, and how people read and write them."""
+"""Sizes, counts and times, and how people read them. `quantities` and `instants` parse them."""
 
 from __future__ import annotations
 
@@ -6,9 +6,6 @@ import math
 import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from decimal import Decimal
-
-from dwd.base.errors import InvalidArgument
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -22,13 +19,8 @@ DAY_MS = 1_000 * DAY_SECONDS
 UNIX_MS_MAX = 253_402_300_799_999
 """The end of the year 9999."""
 
-_SCALE = {"": 1, "B": 1, "KIB": KIB, "MIB": MIB, "GIB": GIB, "TIB": TIB}
-_SCALE |= {"KB": 10**3, "MB": 10**6, "GB": 10**9, "TB": 10**12}
 DAYS_FROM = 2 * DAY_SECONDS
 """Seconds, from which on what is left is told in days."""
-_SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([A-Za-z]*)")
-_DURATION = re.compile(r"(\d{1,9})(s|m|h|d)")
-_DAY = re.compile(r"\d{4}-?\d\d-?\d\d")
 _SECONDS = {"s": 1, "m": MINUTE_SECONDS, "h": HOUR_SECONDS, "d": DAY_SECONDS}
 
 
@@ -43,68 +35,23 @@ def format_bytes(count: int) -> str:
     return f"{value:.1f}".removesuffix(".0") + f" {unit}"
 
 
-def parse_bytes(text: str) -> int:
-    """Bytes of "64 MiB", "1GB" or "4096". Raises InvalidArgument."""
-    match = _SIZE.fullmatch(text.strip())
-    scale = _SCALE.get(match.group(2).upper()) if match else None
-    if match is None or scale is None:
-        raise InvalidArgument(
-            "size.malformed", f"not a size: {text[:40]!r}", hint="write it like 512KiB, 64MiB or 1GiB"
-        )
-    return int(Decimal(match.group(1)) * scale)
-
-
-def parse_duration(text: str) -> int:
-    """Returns the seconds of "10m". Raises InvalidArgument."""
-    found = _DURATION.fullmatch(text)
-    if found is None:
-        raise InvalidArgument("units.duration", f"not a time: {text[:40]!r}", hint="write it like 30s, 10m, 1h or 1d")
-    return int(found[1]) * _SECONDS[found[2]]
-
-
-def parse_time(text: str, now_unix_ms: int) -> int:
-    """Returns the Unix ms of "2h" ago, or of a day or a time of ISO 8601, which is in UTC unless it names a zone.
-
-    Raises InvalidArgument.
-    """
-    if _DURATION.fullmatch(text):
-        return max(1, now_unix_ms - 1000 * parse_duration(text))
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        hint = "write it like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
-        raise InvalidArgument("units.time", f"not a time: {text[:40]!r}", hint=hint) from None
-    return max(1, round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()))
-
-
-def parse_period(text: str) -> int:
-    """Does as `parse_duration`, and also reads years: "6y". A year has 365 days and a quarter, so leap days count."""
-    years = re.fullmatch(r"(\d{1,3})y", text)
-    return years_seconds(int(years[1])) if years else parse_duration(text)
-
-
 def format_period(seconds: int) -> str:
-    """Renders a time exactly, as `parse_period` reads it."""
+    """Renders a time exactly, as `parse_duration` reads it."""
     if (years := seconds // (365 * DAY_SECONDS)) and years_seconds(years) == seconds:
         return f"{years}y"
+    return format_seconds(seconds)
+
+
+def format_seconds(seconds: int) -> str:
+    """Renders a time exactly, in the largest unit up to days that divides it: "90m"."""
+    if not seconds:
+        return "0s"
     return next(f"{seconds // size}{unit}" for unit, size in reversed(_SECONDS.items()) if seconds % size == 0)
 
 
 def years_seconds(count: int) -> int:
     """Returns a span that is no shorter than so many years of the calendar, wherever their leap days fall."""
     return (365 * count + (count + 3) // 4) * DAY_SECONDS
-
-
-def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
-    """Returns `from_unix_ms` and `to_unix_ms` of times that `parse_time` reads, and 0 for an empty one.
-
-    A day at the end counts whole. Raises InvalidArgument.
-    """
-    whole_day = DAY_MS if _DAY.fullmatch(until) else 0
-    return {
-        "from_unix_ms": parse_time(since, now_unix_ms) if since else 0,
-        "to_unix_ms": parse_time(until, now_unix_ms) + whole_day if until else 0,
-    }
 
 
 def format_duration(seconds: float) -> str:

@@ -7,16 +7,17 @@ from enum import Enum
 from pathlib import Path
 from typing import Annotated
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator
 
 from dwd.base import limits
 from dwd.base.balance import Strategy
 from dwd.base.units import GIB, KIB, MIB
-from dwd.config.values import Address, Label, Name, RegionProxy, Size
+from dwd.config.values import Address, Label, Name, RegionProxy, Size, typed_value
 
 
 class Section(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", validate_default=True, defer_build=True)
+    _typed = field_validator("*", mode="before")(typed_value)
 
 
 def _host_name() -> str:

@@ -5,14 +5,20 @@ from __future__ import annotations
 import ipaddress
 import re
 from dataclasses import dataclass
-from typing import Annotated, Any, Self
+from enum import Enum
+from typing import Annotated, Any, Self, get_args
 
-from pydantic import AfterValidator, BeforeValidator, GetCoreSchemaHandler
+from pydantic import AfterValidator, BaseModel, BeforeValidator, GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
+from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
-from dwd.base.units import parse_bytes
+from dwd.base.quantities import (
+    in_unit,
+    parse_bytes,
+    parse_rate,
+)
 from dwd.validation.names import LABEL, NAME
 from dwd.validation.rules import Rule
 
@@ -82,6 +88,29 @@ class Address:
         if not isinstance(value, str):
             raise ValueError("must be a string like 127.0.0.1:7400")  # noqa: TRY004 - pydantic collects ValueError
         return cls.parse(value)
+
+
+def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
+    """Reads a text as its key's type wants: a boolean, a choice, or a number in the unit that the key's name has."""
+    if not isinstance(value, str):
+        return value
+    name = info.field_name or ""
+    annotation = cls.model_fields[name].annotation
+    for kind in (annotation, *get_args(annotation)):
+        if kind is bool:
+            return spelled_as(value, ("true", "false"))
+        if isinstance(kind, type) and issubclass(kind, Enum):
+            return spelled_as(value, (one.value for one in kind))
+        if kind in (int, float):
+            try:
+                return str(parse_rate(value)) if name.endswith("bytes_per_second") else in_unit(value, _unit_of(name))
+            except InvalidArgument as error:
+                raise ValueError(f"{error.message}, {error.hint}") from error
+    return value
+
+
+def _unit_of(key: str) -> str:
+    return "" if "_per_" in key else key.removesuffix("_max").rpartition("_")[2]
 
 
 def _size(value: object) -> object:

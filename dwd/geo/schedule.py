@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_bytes
+from dwd.base.quantities import (
+    parse_rate,
+)
 from dwd.settings.declaration import Level, Setting
 from dwd.settings.kinds import Kind
 
@@ -25,7 +27,7 @@ _DAYS = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _EPOCH_DAY = _DAYS.index("thu")
 _SPAN = "(?:{0})(?:-(?:{0}))?".format("|".join(_DAYS))
 _TIME = "(?:[01]?[0-9]|2[0-3]):[0-5][0-9]"
-_RULE = re.compile(rf"(?:({_SPAN}(?:,{_SPAN})*) )?(?:({_TIME})-({_TIME}|24:00) )?(?:unlimited|([0-9.]+ ?[a-z]*)/s)")
+_RULE = re.compile(rf"(?:({_SPAN}(?:,{_SPAN})*) )?(?:({_TIME})-({_TIME}|24:00) )?(?:unlimited|([0-9._]+ ?[a-z/]*))")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,8 +64,8 @@ def _rule(text: str) -> Rule:
         raise _malformed(f"not a rule: {text[:60]!r}")
     days, begins, ends, size = match.groups()
     if text.endswith("b/s"):
-        raise _malformed("rates are in bytes, with a capital B")
-    rate = 0 if size is None else parse_bytes(size)
+        raise _malformed("rates are in bytes with a capital B, or in bits like 400Mbit/s")
+    rate = 0 if size is None else parse_rate(text[-len(size) :].removesuffix("/S"))
     if size is not None and not RATE_MIN <= rate <= RATE_MAX:
         raise InvalidArgument(
             "geo.rate", "a limit is between 100KB/s and 1TB/s", hint="`dwctl region pause` stops sending altogether"
@@ -71,6 +73,14 @@ def _rule(text: str) -> Rule:
     first, last = _minute(begins or "0:00"), _minute(ends or "24:00")
     minutes = (last - first) % _DAY_MINUTES or _DAY_MINUTES
     return Rule(days=_days(days or "mon-sun"), begins=first, minutes=minutes, rate=rate)
+
+
+def _plain(rule: str) -> str:
+    """Returns the rule with its rate in a spelling that every release reads."""
+    match = _RULE.fullmatch(rule.strip().lower())
+    if match is None or match[4] is None or re.fullmatch(r"\d+(\.\d+)? ?(([kmgt]i?)?b)?/s", match[4]):
+        return rule
+    return f"{rule.rstrip()[: -len(match[4])]}{_rule(rule.strip()).rate}B/s"
 
 
 def _days(text: str) -> frozenset[int]:
@@ -96,7 +106,7 @@ class _Schedule(Kind[str]):
     def parse(self, text: str) -> str:
         if not parse_schedule(text):
             raise ValueError(text)
-        return " ".join(text.split())
+        return ";".join(map(_plain, " ".join(text.split()).split(";")))
 
 
 BANDWIDTH = Setting(

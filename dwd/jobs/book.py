@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
+from dwd.base.job_arguments import with_plain_values
 from dwd.base.remarks import without_secrets
 from dwd.jobs.kinds import JobKind, JobPlan, Queued
 from dwd.jobs.ports import JobMeta
@@ -33,14 +34,18 @@ class JobBook:
         self._kinds = {kind.name: kind for kind in kinds}
         self._clock = clock
 
+    @property
+    def kinds(self) -> list[str]:
+        return sorted(self._kinds)
+
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
         """The plan and its hash. Raises NotFound job.no_such_kind and what the kind's `plan` raises."""
-        found, arguments = self._kinds.get(kind), _without_secrets(arguments)
+        found, arguments = self._kinds.get(kind), self._kept(kind, arguments)
         if found is None:
             raise NotFound(
                 "job.no_such_kind",
                 f"there is no kind of job {kind[:64]!r}",
-                hint=f"there are: {', '.join(sorted(self._kinds))}",
+                hint=f"there are: {', '.join(self.kinds)}",
             )
         deadline = self._clock.monotonic() + RESHARDING_SECONDS
         plan = await self._meta.following(lambda: found.plan(arguments, force=force), deadline=deadline)
@@ -61,7 +66,7 @@ class JobBook:
         was, whatever is planned now will do. A job that starts another gives its `fence`.
         Raises Conflict job.plan_changed.
         """
-        began, arguments = self._clock.monotonic(), _without_secrets(arguments)
+        began, arguments = self._clock.monotonic(), self._kept(kind, arguments)
         plan, found = await self.plan(kind, arguments, force=force)
         deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
         if agreed not in {"", found}:
@@ -84,6 +89,10 @@ class JobBook:
                 "job.not_found", f"there is no job {job_name(job)}", hint="`dwctl job list --all` shows them"
             )
         return found
+
+    def _kept(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
+        """Returns the arguments as the job's row holds them."""
+        return _without_secrets(with_plain_values(kind, arguments, self._clock.unix_ms()))
 
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float

@@ -243,7 +243,7 @@ def operator_issue(
     from dwd.runtime.clock import SystemClock
 
     settings = load(config, os.environ)
-    made = asyncio.run(issue(settings, name, role, out, clock=SystemClock())).admitted
+    made = asyncio.run(issue(settings, name, role.lower(), out, clock=SystemClock())).admitted
     facts = {"operator": made.name, "role": made.role, "ends_unix_ms": made.expires_unix_ms, "directory": str(out)}
     say(
         json.dumps(facts)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.escaping import shell_word
-from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.node.cli_io import ConfigOption, JsonFlag, say, seconds_option
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
@@ -187,11 +187,11 @@ def run(
     config: ConfigOption = None,
     slots: SlotsOption = SLOTS,
     initial: Annotated[str, typer.Option(help="The release to run if none is active yet; default: the only one.")] = "",
-    ready_seconds: Annotated[float, typer.Option(min=1, help="A new release must be ready within so long.")] = 300,
+    ready_seconds: Annotated[float, seconds_option(1, "A new release must be ready within so long.")] = 300,
     probation_seconds: Annotated[
-        float, typer.Option(min=0, help="Until a new release has served so long, three crashes undo the switch.")
+        float, seconds_option(0, "Until a new release has served so long, three crashes undo the switch.")
     ] = 600,
-    stop_seconds: Annotated[float, typer.Option(min=1, help="A daemon that takes longer to stop is killed.")] = 75,
+    stop_seconds: Annotated[float, seconds_option(1, "A daemon that takes longer to stop is killed.")] = 75,
 ) -> None:
     """Run the active release until SIGTERM or SIGINT. Restart it when it ends, and switch when the cluster says so."""
     with importing():

@@ -57,6 +57,8 @@ from dwd.admin.rpc.upgrades.servicer import UpgradesServicer
 from dwd.admin.rpc.validation import ValidationServicer
 from dwd.advisories.rpc.servicer import AdvisoriesServicer
 from dwd.console.rpc.servicer import ConsoleServicer
+from dwd.gateway.core.routing import Operation
+from dwd.rest.blobs.table import ENDPOINTS
 from dwd.sql.service.queries import QueryService
 
 
@@ -73,7 +75,7 @@ def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, .
         AdvisoriesServicer(context.advisories),
         AlertChannelsServicer(context),
         AlertsServicer(context),
-        AuditServicer(context),
+        AuditServicer(context, _audited_operations()),
         AttestationServicer(context),
         BrowsingServicer(context),
         BucketAccessServicer(context),
@@ -119,3 +121,7 @@ def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, .
         UpgradesServicer(context),
         ValidationServicer(context),
     )
+
+
+def _audited_operations() -> list[str]:
+    return [*(f"s3:{one.value}" for one in Operation), *(f"rest:{one.operation.name}" for one in ENDPOINTS)]

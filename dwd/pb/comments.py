@@ -22,7 +22,7 @@ COMMENTS = {
     'dwd.admin.v1.AddAlertChannelRequest.endpoint': 'the mail server, as smtp://, smtps:// or smtp+plain://; or another host of PagerDuty or OpsGenie',
     'dwd.admin.v1.AddAlertChannelRequest.eu': 'the European host of PagerDuty or OpsGenie',
     'dwd.admin.v1.AddAlertChannelRequest.kind': '"pagerduty", "opsgenie", "slack", "teams", "discord", "email" or "webhook"',
-    'dwd.admin.v1.AddAlertChannelRequest.matchers': 'like "node=n1" or "bucket=~logs-*"; an alert must meet all of them',
+    'dwd.admin.v1.AddAlertChannelRequest.matchers': 'like "node=n1" or "node=~edge-*"; an alert must meet all of them',
     'dwd.admin.v1.AddAlertChannelRequest.networks': 'the private networks that its address may lie in, like "10.1.0.0/16"',
     'dwd.admin.v1.AddAlertChannelRequest.replace': 'it takes the place of a channel of the same name',
     'dwd.admin.v1.AddAlertChannelRequest.reports': 'it gets reports too',

@@ -16,6 +16,7 @@ class _Profile(Kind[str]):
         return f"{AUTO} or another profile of `dwctl profile list`"
 
     def parse(self, text: str) -> str:
+        text = text.lower()
         if text != AUTO:
             parse_profile(text)
         return text

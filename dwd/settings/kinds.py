@@ -10,12 +10,17 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
+from dwd.base.choices import spelled_as
 from dwd.base.numbers import parse_number
-from dwd.base.units import DAY_SECONDS, format_bytes, parse_bytes, parse_duration
+from dwd.base.quantities import (
+    in_unit,
+    parse_bytes,
+    parse_duration,
+    parse_rate,
+)
+from dwd.base.units import format_bytes, format_seconds
 
 T = TypeVar("T")
-
-_TIME_UNITS = (("d", DAY_SECONDS), ("h", 3_600), ("m", 60))
 
 
 class Kind(ABC, Generic[T]):
@@ -52,7 +57,7 @@ class Whole(Kind[int]):
         return f"{self.least} to {self.most} {self.unit}".rstrip()
 
     def parse(self, text: str) -> int:
-        number = parse_number(text)
+        number = parse_number(in_unit(text, self.unit))
         if number is None or not self.least <= number <= self.most:
             raise ValueError(text)
         return number
@@ -71,7 +76,7 @@ class Real(Kind[float]):
         return f"{self.store(self.least)} to {self.store(self.most)} {self.unit}".rstrip()
 
     def parse(self, text: str) -> float:
-        number = float(text)
+        number = float(in_unit(text, self.unit))
         if not self.least <= number <= self.most:
             raise ValueError(text)
         return number
@@ -86,13 +91,14 @@ class Size(Kind[int]):
 
     least: int
     most: int
+    per_second: bool = False
 
     @property
     def allowed(self) -> str:
         return f"{self.show(self.least)} to {self.show(self.most)}"
 
     def parse(self, text: str) -> int:
-        count = parse_bytes(text)
+        count = parse_rate(text) if self.per_second else parse_bytes(text)
         if not self.least <= count <= self.most:
             raise ValueError(text)
         return count
@@ -120,8 +126,7 @@ class Duration(Kind[int]):
         return seconds
 
     def store(self, value: int) -> str:
-        exact = (f"{value // seconds}{unit}" for unit, seconds in _TIME_UNITS if value and value % seconds == 0)
-        return next(exact, f"{value}s")
+        return format_seconds(value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,9 +141,10 @@ class OneOf(Kind[T]):
         return f"{', '.join(first)} or {last}"
 
     def parse(self, text: str) -> T:
-        if text.lower() not in self.words:
+        word = text if text in self.words else spelled_as(text, self.words)
+        if word not in self.words:
             raise ValueError(text)
-        return self.words[text.lower()]
+        return self.words[word]
 
     def store(self, value: T) -> str:
         return next(word for word, meant in self.words.items() if meant == value)
@@ -156,7 +162,8 @@ class OrWord(Kind[T | None]):
         return f"{self.word}, or {self.kind.allowed}"
 
     def parse(self, text: str) -> T | None:
-        return None if text.lower() == self.word else self.kind.parse(text)
+        is_word = not text.isdecimal() and spelled_as(text, [self.word]) == self.word
+        return None if is_word else self.kind.parse(text)
 
     def store(self, value: T | None) -> str:
         return self.word if value is None else self.kind.store(value)

@@ -25,6 +25,7 @@ from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFo
 from dwd.base.escaping import shell_word
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release, releases_among
+from dwd.base.user_files import read_keys
 from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
@@ -33,7 +34,6 @@ from dwd.slots.core.manifest import Manifest
 
 ORIGIN = "slot.json"
 _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
-_KEY_FILE_BYTES_MAX = 256
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -193,8 +193,7 @@ def in_use(environment: Path) -> Iterator[None]:
 def _public_key(path: Path) -> bytes:
     hint = "`dwd slot keygen FILE` writes the public key to FILE.pub"
     try:
-        with path.open("rb") as stream:
-            text = stream.read(_KEY_FILE_BYTES_MAX).strip()
+        text = read_keys(path).strip()
     except OSError as error:
         raise InvalidArgument("slot.bad_key", f"cannot read {path}: {error.strerror}", hint=hint) from error
     if _PUBLIC_KEY.fullmatch(text) is None:

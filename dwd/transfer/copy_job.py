@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.units import format_bytes, parse_bytes
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import format_bytes
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
 from dwd.transfer.core.tally import decode

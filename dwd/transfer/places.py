@@ -7,7 +7,8 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import MIB, parse_bytes
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import MIB
 from dwd.objects.ports import Objects
 from dwd.runtime.pacing import TokenBucket
 from dwd.s3client.ports import RemoteBucket

@@ -14,7 +14,8 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwd.base.escaping import visible
-from dwd.base.units import counted, format_duration, parse_duration
+from dwd.base.instants import parse_since
+from dwd.base.units import counted, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
@@ -92,7 +93,7 @@ def resolve(
 @app.command(epilog="Example: dwctl alert history --since 7d; dwctl alert history --by-rule")
 def history(
     matchers: MatchersArgument = None,
-    since: Annotated[str, typer.Option(help="Only alerts that were resolved in so long a time, like 7d.")] = "",
+    since: Annotated[str, typer.Option(help="Only alerts resolved since then, like 7d or 2026-03-01.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
     by_rule: Annotated[bool, typer.Option("--by-rule", help="Count the alerts, with MTTA and MTTR by rule.")] = False,
     context: ContextOption = None,
@@ -100,7 +101,7 @@ def history(
 ) -> None:
     """List resolved alerts, with the mean times to acknowledge (MTTA) and to resolve (MTTR)."""
     sink = output(as_json)
-    since_ms = max(1, now_unix_ms() - parse_duration(since) * 1000) if since else 0
+    since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
     with admin(context) as client:
         request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
         found = client.ask(client.alerts.ListAlertHistory, request)

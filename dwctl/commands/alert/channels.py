@@ -39,7 +39,7 @@ EndpointOption = Annotated[
 SeverityOption = Annotated[
     Texts, typer.Option(help="Take alerts of this severity: info, warning, critical or none; default: all three.")
 ]
-MatchOption = Annotated[Texts, typer.Option(help="Take only alerts with this label, like node=n1 or 'bucket=~log*'.")]
+MatchOption = Annotated[Texts, typer.Option(help="Take only alerts with this label, like node=n1 or 'node=~edge-*'.")]
 NetworkOption = Annotated[Texts, typer.Option(help="Its address may lie in this private network, like 10.1.0.0/16.")]
 PriorityOption = Annotated[Texts, typer.Option(help="OpsGenie: like warning=P2; default: P1, P3 and P5.")]
 
@@ -84,7 +84,7 @@ def add(
         request = pb.AddAlertChannelRequest(
             name=name,
             kind=kind,
-            secret=secret,
+            secret=secret or None,
             secret_url=url,
             endpoint=endpoint,
             eu=eu,

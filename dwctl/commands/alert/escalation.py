@@ -9,7 +9,8 @@ import typer
 
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
-from dwd.base.units import format_duration, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2

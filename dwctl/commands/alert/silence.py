@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Annotated
 
 import typer
 
+from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.errors import InvalidArgument
-from dwd.base.units import counted, parse_duration
+from dwd.base.instants import parse_time
+from dwd.base.quantities import (
+    parse_duration,
+)
+from dwd.base.units import counted
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -56,7 +59,8 @@ def add(
     as_json: JsonFlag = False,
 ) -> None:
     """Tell nobody of alerts for a time. They are still listed, and are sent if they outlast it."""
-    seconds, starts = min(parse_duration(duration), 1 << 31), _unix_ms(start)
+    seconds = min(parse_duration(duration), 1 << 31)
+    starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
     with admin(context) as client:
         request = client.alerts_pb.AddSilenceRequest(
             matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
@@ -76,16 +80,3 @@ def end(
     with admin(context) as client:
         ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
     output(as_json).value(as_document(ended), f"{ended.id} has ended")
-
-
-def _unix_ms(text: str) -> int:
-    if not text:
-        return 0
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        moment = None
-    if moment is None or moment.tzinfo is None:
-        hint = "write it with its time zone, like 2026-03-01T22:00Z or 2026-03-01T23:00+01:00"
-        raise InvalidArgument("silence.start", f"not a moment: {text[:40]!r}", hint=hint)
-    return int(moment.timestamp() * 1000)

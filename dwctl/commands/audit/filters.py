@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from dwctl.papers import now_unix_ms
-from dwd.base.units import parse_time
+from dwd.base.instants import parse_time
 
 SEQUENCE_MAX = (1 << 63) - 1
 SequenceArgument = Annotated[int, typer.Argument(min=1, max=SEQUENCE_MAX, help="The record's number.")]

@@ -14,7 +14,8 @@ from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, 
 from dwctl.tables import Column, table
 from dwd.base.compliance import Framework
 from dwd.base.errors import NotFound
-from dwd.base.units import first_few, format_period, format_time, parse_period
+from dwd.base.quantities import parse_duration
+from dwd.base.units import first_few, format_period, format_time
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -92,7 +93,7 @@ def retain(
     as_json: JsonFlag = False,
 ) -> None:
     """Keep every version of a class for a time. New versions get a compliance lock, which nobody can lift."""
-    seconds = 0 if period == "none" else parse_period(period)
+    seconds = 0 if period == "none" else parse_duration(period)
     with admin(context) as client:
         request = client.classes_pb.SetClassRetentionRequest(
             data_class=data_class, bucket=bucket, seconds=seconds, shorten=shorten, reason=reason

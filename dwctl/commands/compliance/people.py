@@ -10,7 +10,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import compliance_pb2 as pb

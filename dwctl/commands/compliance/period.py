@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from dwctl.papers import now_unix_ms
-from dwd.base.units import parse_span
+from dwd.base.instants import parse_span
 
 FromOption = Annotated[
     str, typer.Option("--from", help="Like 2026-01-01, 2026-01-01T22:00Z or 30d; default: 90 days before the end.")

@@ -15,8 +15,9 @@ from dwctl.diagnosis import perf_page
 from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
+from dwd.base.quantities import parse_bytes
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import KIB, counted, format_bytes, natural, parse_bytes
+from dwd.base.units import KIB, counted, format_bytes, natural
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient

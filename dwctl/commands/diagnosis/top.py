@@ -30,7 +30,7 @@ def top(
     ] = INTERVAL_SECONDS,
     wanted: Annotated[str, typer.Option("--filter", help="Show only the rows that hold this text.")] = "",
     once: Annotated[bool, typer.Option("--once", help="Print one picture and end, as in a pipe.")] = False,
-    since: Annotated[str, typer.Option(help="Sum up so long a time from the history, like 3h or 7d, and end.")] = "",
+    since: Annotated[str, typer.Option(help="Sum up the history since then, like 3h or 7d, and end.")] = "",
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -52,13 +52,13 @@ def _overview(client: AdminClient) -> diagnosis_pb2.Overview:
 
 
 def _print_past(sink: Output, context: str | None, view: View, since: str) -> None:
-    from dwctl.metrics.verbs import history_seconds, note_unreachable
+    from dwctl.metrics.verbs import note_unreachable, seconds_since
     from dwctl.terminal import width_of
     from dwctl.top import past
     from dwctl.top.page import below
     from dwctl.top.panels import as_table
 
-    seconds, width = max(past.SECONDS_MIN, history_seconds(since)), width_of(sys.stdout)
+    seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
     with admin(context) as client:
         found = past.ask(client, seconds, width)
     panels = past.panels(found)

@@ -15,13 +15,16 @@ from dwctl.files import blaming
 from dwctl.invocation import Form
 from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, run_job, start_job
 from dwctl.output import confirm, print_exact
+from dwctl.papers import now_unix_ms
 from dwctl.plans import PLAN_SECONDS, plan_lines
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
+from dwd.base.job_arguments import normalized
+from dwd.base.quantities import parse_duration
 from dwd.base.signed_reports import FORMS, signature_of
-from dwd.base.units import DAY_SECONDS, format_duration, parse_duration
+from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.base.user_files import read_bytes, read_keys
 
 if TYPE_CHECKING:
@@ -100,7 +103,7 @@ def run(
 ) -> None:
     """Run a drill and print its report; exit 1 unless it passes. Only --node and --region act on the real cluster."""
     arguments = _given(scenario=scenario, repo=repo, policy=policy, at=at, node=node, region=region)
-    arguments |= _given(rto=rto, rpo=rpo, timeout=timeout)
+    arguments = normalized(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), now_unix_ms())
     if not dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
     if out and not wait:
@@ -145,7 +148,7 @@ def schedule(
 ) -> None:
     """Have a scenario run by the clock. The safety checks are made anew before each run."""
     arguments = _given(scenario=scenario, repo=repo, policy=policy, node=node, region=region)
-    arguments |= _given(rto=rto, rpo=rpo, timeout=timeout)
+    arguments = normalized(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), now_unix_ms())
     with admin(context) as client:
         request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
         if cron != "off":
@@ -249,7 +252,7 @@ def _agree(
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
     for line in plan_lines(plan):
         (output(as_json) if yes else output(as_json).for_question()).note(line)
-    confirm(f"{arguments['scenario']}: {question}", yes=yes)
+    confirm(f"{arguments.get('scenario')}: {question}", yes=yes)
     return str(plan.hash)
 
 

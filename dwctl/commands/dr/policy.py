@@ -14,7 +14,12 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
-from dwd.base.units import format_bytes, format_duration, format_instant, parse_bytes, parse_duration
+from dwd.base.quantities import (
+    parse_bytes,
+    parse_duration,
+    parse_rate,
+)
+from dwd.base.units import format_bytes, format_duration, format_instant
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.backups_pb2 import BackupPolicyInfo, BackupSettings, ListBackupPoliciesReply
@@ -65,7 +70,7 @@ def set_(
             window_seconds=_number(window, parse_duration, bits=32),
             continuous=continuous,
             urgent=urgent,
-            bytes_per_second=_number(bandwidth, parse_bytes, bits=63),
+            bytes_per_second=_number(bandwidth, parse_rate, bits=63),
             hold_bytes=_number(hold_bytes, parse_bytes, bits=63),
             rpo_objective_seconds=_number(rpo, parse_duration, bits=32),
             keep_last=keep_last,
@@ -152,7 +157,7 @@ def _ask(name: str, context: str | None) -> ListBackupPoliciesReply:
 def _number(text: str | None, parse: Callable[[str], int], *, bits: int) -> int | None:
     if text is None:
         return None
-    if (number := 0 if text == "0" else parse(text)) >> bits:
+    if (number := parse(text)) >> bits:
         raise InvalidArgument("dwctl.usage", f"{text[:40]} is too large", hint="name a smaller amount")
     return number
 

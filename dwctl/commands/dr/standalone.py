@@ -10,7 +10,7 @@ import typer
 from dwctl.commands.dr.repo import IdentityOption, sound_alarms
 from dwctl.session import JsonFlag, output
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_bytes
+from dwd.base.quantities import parse_bytes
 
 PlaceArgument = Annotated[str, typer.Argument(help="A directory, or s3://bucket/prefix with the AWS_* variables set.")]
 

@@ -11,7 +11,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 app = typer.Typer(no_args_is_help=True)
 

@@ -11,7 +11,8 @@ from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, Table, table
 from dwctl.text import when
-from dwd.base.units import counted, format_duration, parse_time, time_left
+from dwd.base.instants import parse_since
+from dwd.base.units import counted, format_duration, time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import monitor_pb2
@@ -61,7 +62,7 @@ def events(
 ) -> None:
     """List the attacks that were seen, from the audit trail, and what was done about each."""
     now_ms = now_unix_ms()
-    seconds = min(max(1, (now_ms - parse_time(since, now_ms)) // 1000), SECONDS_MAX)
+    seconds = min(max(1, (now_ms - parse_since(since, now_ms)) // 1000), SECONDS_MAX)
     with admin(context) as client:
         request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
         found = client.ask(client.monitor.ListSecurityEvents, request)

@@ -15,7 +15,7 @@ from dwctl.files import blaming
 from dwctl.output import can_ask
 from dwctl.session import ContextOption, JsonFlag, admin, output
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 from dwd.base.user_files import STANDARD_INPUT, decode, read_bytes
 
 app = typer.Typer()

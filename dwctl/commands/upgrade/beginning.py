@@ -14,8 +14,8 @@ from dwctl.upgrades import page
 from dwctl.upgrades.finding import knowing
 from dwctl.upgrades.following import ROLL, following
 from dwd.base.errors import SafetyRefused
+from dwd.base.quantities import parse_duration
 from dwd.base.releases import Release
-from dwd.base.units import parse_duration
 
 app = typer.Typer()
 

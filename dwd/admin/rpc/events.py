@@ -9,7 +9,9 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.events.conditions import checked_kinds, device_subject, node_subject
+from dwd.admin.events.kinds import KINDS
 from dwd.admin.events.reading import read_history
+from dwd.admin.filters import bucket_filter, unknown
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import event_name, parse_event_name, parse_job_name
@@ -40,11 +42,15 @@ class EventsServicer(events_pb2_grpc.EventsServicer):
             before=parse_event_name(request.before) if request.before else 0,
             since_unix_ms=request.since_unix_ms,
             about=tuple(_subjects(request, self._context.meta.view.topology())),
-            kinds=checked_kinds(request.kinds),
+            kinds=checked_kinds([kind.lower() for kind in request.kinds]),
             severity=Severity.WARNING if request.warnings else Severity.INFO,
             latest=request.latest,
             limit=request.limit or LIST_DEFAULT,
         )
+        for kind in sorted(set(query.kinds) - KINDS):
+            held, _ = await read_history(self._context, ListEvents(kinds=(kind,), latest=True, limit=1))
+            if not held.events:
+                raise unknown("kind of event", kind, KINDS, "`dwctl events` shows the kind of each event")
         page, stale = await read_history(self._context, query)
         return pb.ListEventsReply(
             events=map(event_message, page.events),
@@ -87,7 +93,7 @@ def _subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str
     if request.device:
         yield device_subject(topology, request.device)
     if request.bucket:
-        yield subjects.bucket(request.bucket)
+        yield subjects.bucket(bucket_filter(request.bucket))
     if request.HasField("shard"):
         yield subjects.group(request.shard)
     if request.node:

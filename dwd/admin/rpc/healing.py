@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
+from string import hexdigits
 from typing import Any, TypeVar
 
 import grpc
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
+from dwd.admin.filters import bucket_filter, no_match
 from dwd.admin.holding import bucket_holding
 from dwd.admin.rpc.holdings import encode_holding, holding_here, survival
 from dwd.admin.rpc.judging import shards_named
@@ -324,12 +326,14 @@ def wanted_repairs(request: pb.ListRepairsRequest) -> Wanted:
         raise InvalidArgument("heal.bad_state", f"no state {request.state!r}: one of {', '.join(sorted(states))}")
     if request.cause and request.cause not in causes:
         raise InvalidArgument("heal.bad_cause", f"no cause {request.cause!r}: one of {', '.join(sorted(causes))}")
+    if request.block.strip(hexdigits):
+        raise no_match(f"no id of a block begins with {request.block[:40]!r}", "an id has only hex digits")
     limit = min(request.limit or 100, LIMIT_MAX)
     return Wanted(
         state=request.state,
         cause=request.cause,
-        bucket=request.bucket,
-        block=request.block,
+        bucket=bucket_filter(request.bucket),
+        block=request.block.lower(),
         before_ms=request.before_ms,
         limit=limit,
     )

@@ -10,6 +10,7 @@ from typing import Any
 import grpc
 
 from dwd.admin.context import TRANSFER_SECONDS, AdminContext
+from dwd.admin.filters import unknown
 from dwd.admin.job_access import COSTLY_PLANS, require_job, require_start
 from dwd.admin.rpc.events import event_message
 from dwd.admin.rpc.look import look
@@ -89,6 +90,8 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
             limit=request.limit or LIST_DEFAULT,
             deadline=self._context.deadline(),
         )
+        if request.kind and not page.jobs and request.kind not in (kinds := self._context.jobs.kinds):
+            raise unknown("kind of job", request.kind, kinds, f"there are: {', '.join(kinds)}")
         return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
 
     async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:

@@ -32,7 +32,7 @@ class Matcher:
 
 
 def parse_matchers(texts: Iterable[str]) -> tuple[Matcher, ...]:
-    """Reads matchers such as "node=n1" and "bucket=~logs-*". Raises InvalidArgument alert.matcher."""
+    """Reads matchers such as "node=n1" and "node=~edge-*". Raises InvalidArgument alert.matcher."""
     matchers = tuple(map(_parse, texts))
     if len(matchers) > MATCHERS_MAX:
         raise InvalidArgument("alert.matcher", "there are too many matchers", hint=f"give at most {MATCHERS_MAX}")
@@ -58,9 +58,9 @@ def _fits(text: str, pattern: str) -> bool:
 
 def _parse(text: str) -> Matcher:
     if (found := _FORM.fullmatch(text)) is None:
-        hint = "write it like node=n1, rule!=NodeDown or 'bucket=~logs-*'"
+        hint = "write it like node=n1, rule!=NodeDown or 'node=~edge-*'"
         raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a matcher", hint=hint)
     if found[2].endswith("~") and _REGULAR.search(found[3]):
         message = f"{text[:64]!r} looks like a regular expression, and would fit other alerts than you mean"
-        raise InvalidArgument("alert.matcher", message, hint="only * is special, for any text: 'bucket=~logs-*'")
+        raise InvalidArgument("alert.matcher", message, hint="only * is special, for any text: 'node=~edge-*'")
     return Matcher(label=found[1], operator=found[2], value=found[3])

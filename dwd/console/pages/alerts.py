@@ -5,7 +5,8 @@ from __future__ import annotations
 import shlex
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import DAY_MS, format_duration, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import DAY_MS, format_duration
 from dwd.console.options import ROOT
 from dwd.console.page import Arguments, Done, Page, Part, Section, Values, View
 

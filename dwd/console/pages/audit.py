@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from dwd.base.errors import NotFound
-from dwd.base.units import parse_time
+from dwd.base.instants import parse_time
 from dwd.console.formats import with_query
 from dwd.console.page import Door, Page, Part, Section, Transfer, Values, View
 from dwd.console.pages.downloads import attachment

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 
 from dwd.base.compliance import Framework
+from dwd.base.instants import parse_span
+from dwd.base.quantities import parse_duration
 from dwd.base.signed_reports import FORMS
-from dwd.base.units import parse_duration, parse_span
 from dwd.console.options import ROOT
 from dwd.console.page import Arguments, Done, Door, Page, Part, Section, Transfer, Values, View
 from dwd.console.pages.downloads import attachment

@@ -7,10 +7,14 @@ from functools import cache
 from importlib.resources import files
 
 from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.aside import aside
 from dwd.dr.runbooks.core.language import parse
 from dwd.dr.runbooks.core.model import Runbook
+from dwd.meta.core.since import too_early
+
+SPELLINGS_VERSION = 19
 
 
 @cache
@@ -31,3 +35,12 @@ def source_of(name: str) -> str:
 async def load(parts: DrParts, source: str) -> Runbook:
     """Raises InvalidArgument."""
     return await aside(parse, source, parts.admin().verbs)
+
+
+def require_known_spellings(parts: DrParts, book: Runbook, kept_texts: Mapping[str, str]) -> None:
+    """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
+    places = [f"the value in line {line}" for line in book.new_spellings]
+    booleans = (one.name for one in book.parameters if one.type == "boolean" and one.name in kept_texts)
+    places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
+    if places and parts.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
+        raise too_early(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)

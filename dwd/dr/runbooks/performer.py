@@ -19,7 +19,8 @@ from typing import TypeVar
 import structlog
 
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
-from dwd.base.ids import JobId, job_name
+from dwd.base.ids import JobId, job_name, stamp_ms
+from dwd.base.job_arguments import normalized
 from dwd.dr.core.admin_port import Actor
 from dwd.dr.parts import DrParts
 from dwd.dr.runbooks.aside import aside
@@ -145,10 +146,10 @@ class Performer:
         while (job := await self._insist(partial(self._started, task))) is None:
             actor = await self._starter(step.verb)
             try:
-                async with self._admin.starting(actor, step.verb, task.arguments):
+                async with self._admin.starting(actor, step.verb, self._arguments(task)):
                     job, joined = await parts.jobs().start(
                         step.verb,
-                        task.arguments,
+                        self._arguments(task),
                         agreed="",
                         force=step.force,
                         asked_by=actor.name,
@@ -161,10 +162,14 @@ class Performer:
                 return replace(entry, job=job, joined=joined)
         return replace(entry, job=job)
 
+    def _arguments(self, task: Task) -> dict[str, str]:
+        """Returns a job's arguments as its row holds them. "2h ago" counts from the run's start, in every attempt."""
+        return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
+
     async def _started(self, task: Task) -> JobId | None:
         """Finds the job of an attempt that was not heard of again. Ids of jobs and revisions are both log indexes."""
         kept, parts = await self._journal.steps.find(key_of(self._job.id, task.path)), self._parts
-        wanted, before, more = (arguments_of(task.arguments), self._row.asked_by), NEWEST, True
+        wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
         while kept and more:
             page = await parts.jobs().page(
                 over=True, kind=task.step.verb, before=before, limit=20, deadline=parts.deadline()

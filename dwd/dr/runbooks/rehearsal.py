@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied
+from dwd.base.job_arguments import with_plain_words
 from dwd.base.units import format_duration
 from dwd.dr.core.admin_port import Actor
 from dwd.dr.parts import DrParts
@@ -67,7 +68,7 @@ class Rehearsal:
     async def _pre_flight(self, task: Task, entry: Entry) -> Entry:
         step = task.step
         if step.starts_job:
-            request = {"kind": step.verb, "arguments": task.arguments, "force": step.force}
+            request = {"kind": step.verb, "arguments": with_plain_words(step.verb, task.arguments), "force": step.force}
             plan = await self._admin.call(self._actor, "Jobs/PlanJob", request)
             lines = (*plan["lines"], *plan["estimates"], *(f"warning: {one}" for one in plan["warnings"]))
             return replace(entry, text="\n".join(f"- {line}" for line in lines))

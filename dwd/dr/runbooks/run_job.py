@@ -19,7 +19,7 @@ from dwd.dr.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clipped
 from dwd.dr.runbooks.core.parameters import bind
 from dwd.dr.runbooks.core.replies import next_move
 from dwd.dr.runbooks.journal import Journal, Run, key_of
-from dwd.dr.runbooks.library import load, source_of
+from dwd.dr.runbooks.library import load, require_known_spellings, source_of
 from dwd.dr.runbooks.performer import Performer
 from dwd.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.core.control.job_rows import JobRow
@@ -50,7 +50,8 @@ class RunbookKind:
             await self._order(arguments)
         else:
             source = source_of(arguments.get("runbook", ""))
-            bind(await load(self._parts, source), _parameters(arguments), {})
+            bind(book := await load(self._parts, source), _parameters(arguments), {})
+            require_known_spellings(self._parts, book, arguments)
         line = f"runs {arguments['runbook']} with the rights of its starter; `dwctl runbook status` shows the steps"
         return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
 

@@ -13,7 +13,8 @@ import structlog
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, InvalidArgument, VersionRefused
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import counted, format_bytes, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import counted, format_bytes
 from dwd.dr.catalogue import gate
 from dwd.dr.catalogue.entries import Depth, Outcome, Verdict, verdicts, written
 from dwd.dr.catalogue.opening import open_named, require_repo

@@ -20,7 +20,8 @@ from typing import Literal
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import first_few, parse_duration
+from dwd.base.quantities import parse_duration
+from dwd.base.units import first_few
 from dwd.failover.local.core.preflight import Preflight, preflight
 from dwd.failover.local.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.failover.local.parts import CHECK, LocalParts

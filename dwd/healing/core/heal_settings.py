@@ -8,7 +8,7 @@ from dwd.settings.kinds import OrWord, Size, Whole
 
 PACE = Setting(
     name="heal.pace",
-    kind=OrWord(Size(least=64 * KIB, most=TIB), "auto"),
+    kind=OrWord(Size(least=64 * KIB, most=TIB, per_second=True), "auto"),
     default=None,
     per=Level.NODE,
     affects="Repair and rebalancing may use so many bytes a second of each device, at once. With auto they take what "

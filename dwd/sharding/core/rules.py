@@ -49,7 +49,7 @@ OPERATIONS = Setting(
 )
 LOG_BYTES = Setting(
     name="shards.split_log_bytes",
-    kind=Size(least=KIB, most=64 * GIB),
+    kind=Size(least=KIB, most=64 * GIB, per_second=True),
     default=8 * MIB,
     affects=f"It is the threshold for the bytes that pass through the log of one shard in a second. {_SCALED}",
 )

@@ -103,7 +103,7 @@ def checked(sink: Sink, secret: str) -> Sink:
     endpoint = _endpoint(sink)
     if endpoint.startswith("http://") and not networks:
         raise bad_sink("without TLS a sink must stay in a network that you name", "use https, or --allow-network CIDR")
-    if sink.kind not in OVER_SYSLOG and re.fullmatch(r"[ -~]{1,512}", secret) is None:
+    if sink.kind not in OVER_SYSLOG and not (secret.strip() and re.fullmatch(r"[ -~]{1,512}", secret)):
         wanted = "the token of its collector" if sink.kind is SinkKind.SPLUNK else "an API key, or a user's password"
         raise bad_sink(f"{sink.kind} needs {wanted}", "--secret-file FILE gives it, and - stands for standard input")
     if sink.user and (sink.kind is not SinkKind.ELASTIC or re.fullmatch(r"[!-9;-~]{1,128}", sink.user) is None):

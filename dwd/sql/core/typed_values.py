@@ -8,8 +8,11 @@ import math
 from collections.abc import Callable, Mapping
 from decimal import Decimal
 
+from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import parse_duration
+from dwd.base.quantities import (
+    in_unit,
+)
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Value
 
@@ -40,7 +43,7 @@ def _decimal(text: str) -> Decimal:
 
 
 def _interval(text: str) -> dt.timedelta:
-    return dt.timedelta(seconds=parse_duration(text) if text[-1:].isalpha() else float(_short(text)))
+    return dt.timedelta(seconds=float(in_unit(_short(text), "seconds")))
 
 
 _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
@@ -48,7 +51,7 @@ _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "int": (lambda text: int(_short(text)), "42"),
     "float": (lambda text: float_of(_short(text)), "2.5e3"),
     "decimal": (_decimal, "19.99"),
-    "bool": (lambda text: _TRUTH[text.lower()], "true or false"),
+    "bool": (lambda text: _TRUTH[spelled_as(text, _TRUTH)], "true or false"),
     "date": (dt.date.fromisoformat, "2026-03-01"),
     "time": (dt.time.fromisoformat, "22:15:00"),
     "timestamp": (dt.datetime.fromisoformat, "2026-03-01T22:15:00Z"),

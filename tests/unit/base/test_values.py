@@ -12,7 +12,8 @@ from dwd.base import limits
 from dwd.base.blocks import Handoff, StoredBlock, placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_ms, stamp_of
-from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural, parse_bytes
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural
 
 
 @given(st.integers(0, 2**63 - 1))

@@ -206,7 +206,7 @@ def test_fault_names_the_line_when_the_file_is_not_toml(write) -> None:
 
 def test_file_is_refused_when_it_is_not_text_or_too_large(tmp_path) -> None:
     path = tmp_path / "dwd.toml"
-    path.write_bytes(b"\xff\xfe")
+    path.write_bytes(b"\xff\xfd")
     assert _faults(path)[0].startswith("is not TOML")
     path.write_bytes(b"#" * ((1 << 20) + 1))
     assert _faults(path) == ["is larger than 1048576 bytes"]

@@ -87,7 +87,7 @@ def test_verb_asks_what_its_line_says(dwctl: Dwctl, node: Any, line: str, method
     "line",
     [
         "silence add node=n1 --for soon",
-        "silence add node=n1 --for 1h --from 2026-03-01T22:00",
+        "silence add node=n1 --for 1h --from 01/03/2026",
         "rules set NodeDown",
         "escalation set own --step later:pager",
         "outbox drop",

@@ -49,7 +49,7 @@ def test_report_counts_its_last_day_whole_and_tells_of_gaps_and_violations(dwctl
     assert (asked.from_unix_ms, asked.to_unix_ms) == (START, START + DAY_MS)
     assert all(text in shown for text in ("1 gap of 24 h", "no attestation", "n2 has no TLS", "97%"))
     assert dwctl("compliance", "report", "pci", "--out", "report.doc").code == 2
-    assert dwctl("compliance", "report", "pci", "--from", "yesterday").code == 2
+    assert dwctl("compliance", "report", "pci", "--from", "lately").code == 2
 
 
 def test_report_is_written_for_its_owner_only_and_verified_without_a_cluster(

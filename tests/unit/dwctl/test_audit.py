@@ -36,7 +36,7 @@ def test_query_gathers_pages_and_says_how_to_go_on(dwctl: Dwctl, node: Node, mon
     assert asked[0].filter == pb.AuditFilter(user="ann", since_unix_ms=1_772_323_200_000)
     assert "--before 4" in ran.err
     assert "no quorum" in ran.err
-    assert dwctl("audit", "query", "--since", "yesterday").code == 2
+    assert dwctl("audit", "query", "--since", "lately").code == 2
 
 
 def test_query_names_the_person_and_purpose_that_the_enforcer_noted(dwctl: Dwctl, node: Node) -> None:

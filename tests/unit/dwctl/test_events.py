@@ -63,7 +63,7 @@ def test_since_reads_every_page(dwctl: Dwctl, node: Node, monkeypatch: pytest.Mo
     assert [(one.before, one.since_unix_ms) for one in asked] == [("", 2_800_000), ("e3", 2_800_000)]
 
 
-@pytest.mark.parametrize("wrong", [("--since", "yesterday"), ("e1", "--follow"), ("--limit", "-1"), ("--shard", "x")])
+@pytest.mark.parametrize("wrong", [("--since", "lately"), ("e1", "--follow"), ("--limit", "-1"), ("--shard", "x")])
 def test_nothing_is_asked_when_the_options_are_wrong(dwctl: Dwctl, node: Node, wrong: tuple[str, ...]) -> None:
     assert (dwctl("events", *wrong).code, node.asked) == (2, [])
 

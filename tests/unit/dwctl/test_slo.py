@@ -52,7 +52,7 @@ def test_apply_changes_nothing_in_a_dry_run(dwctl: Callable[..., Ran], node: Nod
     node.answers["ApplyObjectives"] = pb.ApplyObjectivesReply(changed=[AVAILABILITY])
     node.answers["ListObjectives"] = pb.ListObjectivesReply(objectives=[AVAILABILITY])
     file = tmp_path / "slo.yaml"
-    assert "cannot read" in dwctl("slo", "apply", str(file)).err
+    assert "cannot use" in dwctl("slo", "apply", str(file)).err
     file.write_text("kind: SLO")
     assert "change availability: It works." in dwctl("slo", "apply", str(file), "--dry-run").out
     assert (node.changed, node.asked[-1][1].dry_run) == ([], True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
@@ -10,12 +11,13 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.remotes import check_authority
-from dwd.alerting.channels.core.channel import Channel, Genie, Mail, Secrets
+from dwd.alerting.channels.core.channel import Channel, Genie, Kind, Mail, Secrets
 from dwd.alerting.channels.core.checks import checked, parse_kind, parse_severities
 from dwd.alerting.channels.core.notification import Delivered, Notification, Refused
 from dwd.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.alerting.channels.trial import trial_alert, try_channel
-from dwd.alerting.core.matchers import parse_matchers
+from dwd.alerting.core.rule import Rule
+from dwd.alerting.core.typed_matchers import checked_matchers
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
@@ -40,7 +42,10 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
-        channel = checked(_channel(request, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
+        if request.HasField("secret") and not request.secret.strip() and parse_kind(request.kind) is Kind.WEBHOOK:
+            raise InvalidArgument("alert.channel", "the secret is empty", hint="leave it out to send unsigned requests")
+        rules = self._context.alerts.scene().rules
+        channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
         await self._record("channel.set", channel.name, f"sends to {channel.endpoint} ({channel.kind.value})", by)
@@ -104,14 +109,14 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         return ChannelStore(meta=self._context.meta, clock=self._context.clock, ring=self._context.keyring())
 
 
-def _channel(request: pb.AddAlertChannelRequest, by: str, now_unix_ms: int) -> Channel:
+def _channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule], by: str, now_unix_ms: int) -> Channel:
     genie, email = request.opsgenie, request.email
     return Channel(
         name=request.name,
         kind=parse_kind(request.kind),
         endpoint=request.endpoint,
         severities=parse_severities(request.severities),
-        matchers=parse_matchers(request.matchers),
+        matchers=checked_matchers(request.matchers, rules),
         reports=request.reports,
         networks=tuple(request.networks),
         authority=request.authority,

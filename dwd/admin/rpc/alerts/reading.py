@@ -7,14 +7,15 @@ from contextlib import suppress
 
 from dwd.admin.context import PEER_SECONDS, AdminContext
 from dwd.admin.rpc.alerts.messages import PIECE, alert_infos, delivery_info, rule_info, times_info
-from dwd.alerting.core.matchers import all_match, parse_matchers
+from dwd.alerting.core.matchers import all_match
+from dwd.alerting.core.typed_matchers import checked_matchers
 from dwd.alerting.engine.core import incidents, policies
 from dwd.alerting.engine.core.response import ResponseTimes
 from dwd.alerting.engine.core.tuning import rule_named
 from dwd.alerting.engine.core.values import Alert, State
 from dwd.alerting.engine.desk import AlertDesk
 from dwd.alerting.engine.evaluation import OWN_RULES
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
 from dwd.pb.admin.v1 import admin_pb2, alerts_pb2_grpc
@@ -27,7 +28,8 @@ HISTORY_DEFAULT = 100
 
 
 async def list_alerts(desk: AlertDesk, request: pb.ListAlertsRequest) -> pb.ListAlertsReply:
-    matchers, limit, look = parse_matchers(request.matchers), _limit(request.limit, PAGE_MAX), await desk.look()
+    matchers = checked_matchers(request.matchers, desk.scene().rules)
+    limit, look = _limit(request.limit, PAGE_MAX), await desk.look()
     fits = await in_turns(collect((all_match(matchers, alert.all_labels()) for alert in look.alerts), PIECE))
     chosen = [alert for alert, does in zip(look.alerts, fits, strict=True) if does]
     dead = sum(one.dead for one in look.ledger.deliveries.values())
@@ -79,7 +81,7 @@ async def get_alert(desk: AlertDesk, name: str) -> pb.GetAlertReply:
 
 
 async def list_history(desk: AlertDesk, request: pb.ListAlertHistoryRequest) -> pb.ListAlertHistoryReply:
-    matchers, look = parse_matchers(request.matchers), await desk.look()
+    matchers, look = checked_matchers(request.matchers, desk.scene().rules), await desk.look()
     latest: deque[Alert] = deque(maxlen=_limit(request.limit, HISTORY_DEFAULT))
     whole, by_rule = ResponseTimes(), defaultdict[str, ResponseTimes](ResponseTimes)
     async for alert in desk.store.history(nearby=look.stale):
@@ -114,6 +116,10 @@ async def list_rules(context: AdminContext, name: str, *, forwarded: bool) -> pb
 async def list_deliveries(desk: AlertDesk, channel: str) -> pb.ListDeliveriesReply:
     look = await desk.look()
     chosen = [one for one in look.ledger.deliveries.values() if channel in {"", one.channel}]
+    if channel and not chosen and all(one.name != channel for one in look.scene.channels):
+        raise NotFound(
+            "alert.no_such_channel", f"there is no channel {channel[:64]!r}", hint="see `dwctl alert channels list`"
+        )
     infos = await in_turns(collect((delivery_info(look, one) for one in chosen[:PAGE_MAX]), PIECE))
     return pb.ListDeliveriesReply(deliveries=infos, more=len(chosen) > PAGE_MAX, stale=look.stale)
 

@@ -11,8 +11,8 @@ from dwd.admin.context import AdminContext
 from dwd.admin.rpc.alerts import reading
 from dwd.admin.rpc.alerts.messages import alert_infos, escalation_info, rule_info, silence_info
 from dwd.admin.rpc.leaders import from_node
-from dwd.alerting.core.matchers import parse_matchers
 from dwd.alerting.core.rule import Severity
+from dwd.alerting.core.typed_matchers import checked_label, checked_matchers
 from dwd.alerting.engine.core import muting, outbox, policies, states, tuning
 from dwd.alerting.engine.core.ledger import Draft
 from dwd.alerting.engine.core.values import Alert, Policy, Silence, Step, Tuning
@@ -70,7 +70,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         def add(draft: Draft) -> Silence:
             starts = request.starts_unix_ms or draft.unix_ms
             wanted = Silence(
-                matchers=parse_matchers(request.matchers),
+                matchers=checked_matchers(request.matchers, self._desk.scene().rules),
                 author=_caller(context),
                 comment=request.comment,
                 starts_unix_ms=starts,
@@ -110,10 +110,10 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
     async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
         policy = Policy(
             name=request.name,
-            matchers=parse_matchers(request.matchers),
+            matchers=checked_matchers(request.matchers, self._desk.scene().rules),
             steps=tuple(Step(after_seconds=one.after_seconds, channels=tuple(one.channels)) for one in request.steps),
             remind_seconds=request.remind_seconds,
-            group_by=tuple(request.group_by),
+            group_by=tuple(checked_label(one, self._desk.scene().rules) for one in request.group_by),
         )
 
         def keep(draft: Draft) -> None:  # the ledger was read just now, so this copy has a channel that is new

@@ -21,11 +21,11 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
     since, until = wanted.since_unix_ms, wanted.until_unix_ms
     if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
         raise InvalidArgument("audit.period", "the period is empty", hint="let it begin after 1970, and before its end")
-    if wanted.kind:
-        parse_choice(Kind, wanted.kind, "kind", "audit.word")
-    if wanted.outcome:
-        parse_choice(Outcome, wanted.outcome, "outcome", "audit.word")
     texts = {name: getattr(wanted, name) for name in (*MATCHED, "target_prefix")}
+    if wanted.kind:
+        texts["kind"] = parse_choice(Kind, wanted.kind, "kind", "audit.word").value
+    if wanted.outcome:
+        texts["outcome"] = parse_choice(Outcome, wanted.outcome, "outcome", "audit.word").value
     return Query(since_ms=since, until_ms=until, newest_first=newest_first, **texts)
 
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing
 from typing import Any
 
 import grpc
 
 from dwd.admin.context import AdminContext
+from dwd.admin.rpc.audit.filters import AuditFilters
 from dwd.admin.rpc.audit.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
 from dwd.admin.rpc.audit.restart import restart_trail
 from dwd.audit.quota import shortages
@@ -37,15 +38,16 @@ REASON_CHARACTERS_MAX = 500
 class AuditServicer(audit_pb2_grpc.AuditServicer):
     """One a node. Streams look at the caller's role again and again, so that they end when it is revoked."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: AdminContext, operations: Iterable[str]) -> None:
         self._context, self._custody, self._history = context, context.custody, context.custody.history
+        self._filters = AuditFilters(self._history, operations)
 
     def register(self, server: grpc.aio.Server) -> None:
         """Serve this from `server`, which has not started yet."""
         audit_pb2_grpc.add_AuditServicer_to_server(self, server)
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
-        query = query_of(request.filter, newest_first=request.newest_first)
+        query = await self._filters.checked(query_of(request.filter, newest_first=request.newest_first))
         limit = min(_natural(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_natural(request.cursor, "cursor"), limit=limit)
@@ -54,7 +56,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return made
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
-        query, cursor, peer = query_of(request.filter), _natural(request.cursor, "cursor") or 1, peer_of(context)
+        query = await self._filters.checked(query_of(request.filter))
+        cursor, peer = _natural(request.cursor, "cursor") or 1, peer_of(context)
         while True:
             _ = self._context.role_of(peer)
             newest = (await self._history.reader.head()).last
@@ -68,7 +71,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
-        async with aclosing(export(self._history, query_of(request.filter), form)) as pieces:
+        query = await self._filters.checked(query_of(request.filter))
+        async with aclosing(export(self._history, query, form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
                 *earlier, last = range(0, len(piece.data) or 1, PAGE_BYTES_MAX)

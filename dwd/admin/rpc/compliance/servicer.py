@@ -138,7 +138,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
 
 def _word(words: type[Word], text: str, what: str) -> Word:
-    return parse_choice(words, text.lower(), what, f"compliance.bad_{what}", unsaid={Purpose.EMERGENCY})
+    return parse_choice(words, text, what, f"compliance.bad_{what}", unsaid={Purpose.EMERGENCY})
 
 
 def _scope(request: pb.FrameworkRequest) -> Scope:

@@ -11,6 +11,7 @@ from dwd.admin.context import AdminContext
 from dwd.admin.users import first_admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, parse_job_name
+from dwd.base.job_arguments import with_plain_values
 from dwd.dr.core.timetable import Timetable
 from dwd.dr.drills.archive import Archive
 from dwd.dr.drills.canaries import Canaries, Notes
@@ -59,6 +60,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
         parts, arguments = self._context.dr, {**request.arguments, "scenario": request.scenario}
+        arguments = with_plain_values(KIND, arguments, self._context.clock.unix_ms())
         name = f"{SCHEDULES}{order_of(arguments).scenario}"
         if not request.cron:
             await schedules(parts).remove(name)

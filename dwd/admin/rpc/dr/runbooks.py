@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -12,6 +13,7 @@ import grpc
 import structlog
 
 from dwd.admin.context import AdminContext
+from dwd.admin.filters import no_match
 from dwd.admin.rpc.dr.local_admin import person_behind
 from dwd.admin.rpc.dr.runbook_lint import chosen_source, info_of, linted
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
@@ -24,7 +26,7 @@ from dwd.dr.runbooks.core.parameters import bind
 from dwd.dr.runbooks.core.secrecy import revealed, scrubbed
 from dwd.dr.runbooks.core.templates import as_text
 from dwd.dr.runbooks.journal import Journal, Run, key_of
-from dwd.dr.runbooks.library import load, shipped
+from dwd.dr.runbooks.library import load, require_known_spellings, shipped
 from dwd.dr.runbooks.rehearsal import Rehearsal
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
@@ -92,8 +94,10 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         found = [
             _run(run, None if run.state else await self._row(run.job))
             async for kept in Journal(self._context.dr).runs.each()
-            if (run := kept.value).job and request.runbook in {"", run.runbook.removesuffix(OWN_FILE)}
+            if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
+        if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
+            raise no_match(f"no runbook can be called {request.runbook[:64]!r}", "give its name, not its file")
         return pb.ListRunbookRunsReply(runs=found[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
@@ -139,6 +143,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
         book = await load(self._context.dr, source)
+        require_known_spellings(self._context.dr, book, {})
         values, secrets = bind(book, dict(request.parameters), dict(request.secrets))
         name = book.name if shipped().get(book.name, source) == source else book.name + OWN_FILE
         return book, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets

@@ -12,6 +12,7 @@ import grpc
 
 from dwd.admin.access import RUNNING
 from dwd.admin.context import PEER_SECONDS, AdminContext
+from dwd.admin.filters import caller_filter
 from dwd.admin.rpc.sql.askers import operator_asker
 from dwd.admin.rpc.sql.statements import replies_of, statement_of
 from dwd.admin.scopes import scope_of
@@ -53,7 +54,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
     async def ListQueries(self, request: pb.ListQueriesRequest, context: Context) -> pb.ListQueriesReply:
         peer, limit = peer_of(context), min(request.limit or LISTED_DEFAULT, HISTORY_MAX)
-        own = self._only_own(peer, SEE_ALL)
+        own, request.user = self._only_own(peer, SEE_ALL), caller_filter(request.user)
         if own and request.user not in {"", own}:
             return pb.ListQueriesReply()
         request.user = request.user or own

@@ -11,6 +11,7 @@ from dwd.alerting.core.rule import Rule
 from dwd.alerting.engine.core import chronicle
 from dwd.alerting.engine.core.ledger import Draft
 from dwd.alerting.engine.core.values import Tuning
+from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import DAY_SECONDS
 
@@ -36,7 +37,7 @@ def in_force(shipped: Mapping[str, Rule], tunings: Mapping[str, Tuning]) -> dict
 
 def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
     """Raises NotFound."""
-    if name in shipped:
+    if (name := spelled_as(name, shipped)) in shipped:
         return shipped[name]
     close = get_close_matches(name[:64], shipped, n=1)
     hint = f"did you mean {close[0]}?" if close else "see `dwctl alert rules list`"

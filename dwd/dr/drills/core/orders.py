@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.units import parse_duration
+from dwd.base.quantities import parse_duration
 
 KIND = "drill.run"
 _COMMON = ("scenario", "rto", "rpo", "timeout")
@@ -71,12 +71,8 @@ def order_of(arguments: Mapping[str, str]) -> Order:
         raise InvalidArgument("drill.arguments", f"{scenario} takes no {strange[0][:32]!r}", hint=hint)
     return Order(
         scenario=scenario,
-        rto_seconds=_seconds(arguments.get("rto", offer.rto)),
-        rpo_seconds=_seconds(arguments.get("rpo", offer.rpo)),
+        rto_seconds=parse_duration(arguments.get("rto", offer.rto)),
+        rpo_seconds=parse_duration(arguments.get("rpo", offer.rpo)),
         timeout_seconds=parse_duration(arguments.get("timeout", offer.timeout)),
         **{name: arguments.get(name, "") for name in offer.takes},
     )
-
-
-def _seconds(text: str) -> int:
-    return 0 if text in {"0", "0s"} else parse_duration(text)

@@ -102,7 +102,7 @@ def parse_wish(arguments: Mapping[str, str]) -> Wish:
 
 
 def parse_at(text: str) -> Stamp | None:
-    """Returns the last stamp of a time's millisecond, or None for the latest. Raises InvalidArgument."""
+    """Reads what `restore_point` returned, as the last stamp of its millisecond, or None. Raises InvalidArgument."""
     if text in {"", "latest"}:
         return None
     try:

@@ -7,12 +7,18 @@ expression has the same value on whichever node evaluates it, and whenever.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from typing import Any
 
+from dwd.base.choices import parse_boolean, spelled_as
 from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import (
+    exact_seconds,
+)
+from dwd.base.units import DAY_MS
 from dwd.dr.core.admin_port import Verbs
 from dwd.dr.runbooks.core.document import Node, read_document
 from dwd.dr.runbooks.core.model import APPROVALS_MAX, JOB_KIND, Action, Parameter, Runbook, Step
@@ -23,10 +29,12 @@ from dwd.dr.runbooks.core.templates import FILLED_BYTES_MAX, pieces, references,
 STEPS_MAX = 100
 ATTEMPTS_MAX = 10
 PROBLEMS_MAX = 50
+DURATION_MS_MAX = 100_000 * DAY_MS
 RESERVED = ("runbook", "order")
 """The job's own arguments."""
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
-_UNITS_MS = {"ms": 1, "s": 1_000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
+"""The only spelling that dwd 1.1 reads."""
 _SHAPES = {str: "a text", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
@@ -80,6 +88,7 @@ class _Reader:
         self._ids: list[str] = []
         self._secrets: set[str] = set()
         self._has_scripts = False
+        self._new_spellings: set[int] = set()
 
     def runbook(self, root: Node) -> Runbook:
         fields = self._fields(root, ("name", "summary", "description", "parameters", "steps"))
@@ -99,11 +108,12 @@ class _Reader:
             parameters=parameters,
             steps=steps,
             has_scripts=self._has_scripts,
+            new_spellings=tuple(sorted(self._new_spellings)),
         )
 
     def _parameter(self, name: str, node: Node) -> Parameter:
         fields = self._fields(node, ("type", "description", "required", "secret", "default"))
-        kind, secret = self._get(fields, "type", "string"), self._flag(fields, "secret")
+        kind, secret = self._choice(fields, "type", "string", TYPES), self._flag(fields, "secret")
         if not _WORD.fullmatch(name) or name in RESERVED:
             self._note(node, f"a parameter's name has small letters, digits and _, and is not {' or '.join(RESERVED)}")
         if kind not in TYPES:
@@ -232,7 +242,7 @@ class _Reader:
             for choice in (choices := self._get(fields, "choices", [])):
                 self._templates(choice, names)
             return {"choices": [choice.plain() for choice in choices]}
-        role, roles = self._get(fields, "role", "operator"), ("operator", "admin")
+        role = self._choice(fields, "role", "operator", roles := ("operator", "admin"))
         if role not in roles:
             self._unknown(fields["role"], "role", role, roles)
         count = fields.get("count", Node(value=1, line=0))
@@ -283,10 +293,21 @@ class _Reader:
     def _duration(self, fields: Fields, key: str) -> int:
         if key not in fields:
             return 0
-        if found := re.fullmatch(r"([1-9][0-9]{0,4})(ms|s|m|h|d)", str(fields[key].value)):
-            return int(found[1]) * _UNITS_MS[found[2]]
+        text = str(fields[key].value)
+        with suppress(InvalidArgument):
+            if 0 < (ms := int(exact_seconds(text) * 1000)) < DURATION_MS_MAX:
+                if not _FORMER_DURATION.fullmatch(text):
+                    self._new_spellings.add(fields[key].line)
+                return ms
         self._note(fields[key], f"{key} is a time such as 30s, 5m, 2h or 1d")
         return 0
+
+    def _choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
+        """Returns a field as the one of `words` that it means, or as it is."""
+        text = self._get(fields, key, default)
+        if (word := spelled_as(text, words)) != text:
+            self._new_spellings.add(fields[key].line)
+        return word
 
     def _fields(self, node: Node, known: Collection[str]) -> Fields:
         if not isinstance(node.value, dict):
@@ -302,6 +323,9 @@ class _Reader:
             return default
         if type(fields[key].value) is type(default):
             return fields[key].value
+        if isinstance(default, bool) and (truth := parse_boolean(str(fields[key].value))) is not None:
+            self._new_spellings.add(fields[key].line)
+            return truth
         self._note(fields[key], f"{key} must be {_SHAPES[type(default)]}")
         return default
 

@@ -77,6 +77,8 @@ class Runbook:
     parameters: tuple[Parameter, ...]
     steps: tuple[Step, ...]
     has_scripts: bool
+    new_spellings: tuple[int, ...] = ()
+    """The lines with a value that dwd 1.1 cannot read."""
 
 
 class State(StrEnum):

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from dwd.base.choices import parse_boolean
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import has_controls
 from dwd.dr.runbooks.core.model import Parameter, Runbook
@@ -13,7 +14,6 @@ from dwd.dr.runbooks.core.secrecy import handle
 
 TYPES: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "list": list}
 BYTES_MAX = 8 * 1024
-_TRUTH = {"true": True, "yes": True, "false": False, "no": False}
 
 
 def bind(book: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]) -> tuple[dict[str, Any], dict[str, str]]:
@@ -34,6 +34,8 @@ def bind(book: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]) ->
         text = right.get(one.name)
         if one.required and not text:
             raise InvalidArgument("runbook.parameter", f"{book.name} needs {one.name}", hint=f"{how}; {see}")
+        if one.secret and text is not None and not text.strip():
+            raise InvalidArgument("runbook.parameter", f"the secret {one.name} is empty", hint=how)
         if one.secret and text:
             hidden[handle(f"params.{one.name}")], text = text, handle(f"params.{one.name}")
         values[one.name] = one.default if text is None else _typed(one, text)
@@ -48,7 +50,7 @@ def _typed(parameter: Parameter, text: str) -> Any:
             return [item.strip() for item in text.split(",") if item.strip()]
         case "integer" if re.fullmatch(r"-?[0-9]{1,18}", text):
             return int(text)
-        case "boolean" if text in _TRUTH:
-            return _TRUTH[text]
+        case "boolean" if (truth := parse_boolean(text)) is not None:
+            return truth
         case _:
             raise InvalidArgument("runbook.parameter", f"{parameter.name} must be of the type {parameter.type}")

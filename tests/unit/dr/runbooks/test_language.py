@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.admin.rpc.dr.runbook_lint import _described, known_verbs
 from dwd.admin.rpc.judging import judge
 from dwd.base.documents import as_document
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.dr.runbooks.core.language import lint, parse
 from dwd.dr.runbooks.core.parameters import bind
 from dwd.dr.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.dr.runbooks.core.templates import filled, value_of
-from dwd.dr.runbooks.library import shipped
+from dwd.dr.runbooks.library import require_known_spellings, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 
 VERBS = known_verbs()
@@ -119,3 +120,20 @@ def test_every_field_that_sounds_secret_is_treated_so() -> None:
                 todo.append(field.message_type)
             if re.search(r"secret|token$|password|passphrase|private|identit", field.name):
                 assert field.name in SECRET_FIELDS, field.full_name
+
+
+def test_new_spellings_are_read_and_wait_until_no_older_release_can_take_over() -> None:
+    def at(version: int) -> SimpleNamespace:
+        return SimpleNamespace(meta=SimpleNamespace(version=lambda _: version))
+
+    old, new = (parse(HEAD + one, VERBS) for one in ("- {wait: 90m, optional: true}", "- {wait: 1h30m, optional: Yes}"))
+    assert new.steps == old.steps
+    require_known_spellings(at(18), old, {})
+    require_known_spellings(at(19), new, {})
+    with pytest.raises(Conflict, match="line 4"):
+        require_known_spellings(at(18), new, {})
+
+
+def test_secret_is_refused_when_it_is_empty() -> None:
+    with pytest.raises(InvalidArgument, match="key is empty"):
+        bind(parse(HEAD + "- wait: 1s", VERBS), {"n": "1"}, {"key": ""})

@@ -1,0 +1,88 @@
+"""Rewrites the values of a command line before a verb sees them, so that nodes of every release read them.
+
+A parameter whose type is an enum needs no row here. docs/values.md gives the grammar.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import typer
+
+from dwd.base.choices import spelled_as
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import NUMBER_MAX
+from dwd.base.quantities import in_unit
+
+Rewrite = Callable[[str], str]
+_SWITCH = partial(spelled_as, words=("on", "off"))
+_SECONDS, _MINUTES, _DAYS, _BYTES = (partial(in_unit, unit=unit) for unit in ("seconds", "minutes", "days", "bytes"))
+
+
+def _keyword(*words: str) -> Rewrite:
+    """Is for a parameter that takes these words beside other values."""
+    return lambda text: text.lower() if text.lower() in words else text
+
+
+def _priority(text: str) -> str:
+    severity, sign, priority = text.partition("=")
+    return severity.lower() + sign + priority.upper()
+
+
+BY_NAME: Mapping[str, Rewrite] = {
+    **dict.fromkeys(("--audit", "--class", "--combine", "--compression", "--consistency", "--criticality"), str.lower),
+    **dict.fromkeys(("--detector", "--down-to", "--format", "--kind", "--month", "--outcome", "--purpose"), str.lower),
+    **dict.fromkeys(("--read", "--role", "--severity", "--skip", "--state", "--status", "--tier"), str.lower),
+    **dict.fromkeys(("--approve-at", "--block", "--versions", "--waive", "cron", "data_class", "goal"), str.lower),
+    **dict.fromkeys(("kind", "level", "mode", "profile", "scenario", "tier", "work"), str.lower),
+    **dict.fromkeys(("--encryption", "switch"), _SWITCH),
+    **dict.fromkeys(("--after-seconds", "--interval", "--max-lag", "seconds"), _SECONDS),
+    **dict.fromkeys(("--minutes", "--objective", "--operators-within"), _MINUTES),
+    **dict.fromkeys(("--days", "--keep-days", "--keep-point-in-time", "--lock-days", "--max-age", "days"), _DAYS),
+    **dict.fromkeys(("--max-message-bytes", "--offset"), _BYTES),
+    "milliseconds": partial(in_unit, unit="ms"),
+    "percent": partial(in_unit, unit="percent"),
+}
+"""These names mean the same in every verb."""
+BY_VERB: Mapping[tuple[str, str], Rewrite] = {
+    ("alert channels add", "--priority"): _priority,
+    ("backup policy set", "--schedule"): str.lower,
+    ("bucket create", "--profile"): str.lower,
+    ("bucket rules unset", "rules"): str.lower,
+    ("compliance retain", "period"): _keyword("none"),
+    ("dev run", "--profile"): str.lower,
+    ("dev up", "--profile"): str.lower,
+    ("failover leader", "group"): str.lower,
+    ("geo bucket", "--regions"): str.lower,
+    ("geo bucket", "--rpo"): _SECONDS,
+    ("heal list", "--cause"): str.lower,
+    ("heal pace", "rate"): _keyword("auto"),
+    ("layout show", "--profile"): str.lower,
+    ("profile explain", "what"): str.lower,
+    ("profile tier", "name"): str.lower,
+    ("storage-class set", "name"): str.upper,
+}
+
+
+def respelled(verb: str, parameter: Any, value: Any) -> Any:
+    """Returns a value, or a list of them, as the verb expects it. Raises typer.BadParameter."""
+    if isinstance(value, list | tuple):
+        return [respelled(verb, parameter, one) for one in value]
+    if type(value) is not str:
+        return value
+    if choices := parameter.type_descriptor.choices:
+        return spelled_as(value, (getattr(one, "value", one) for one in choices))
+    name = parameter.opts[0]
+    try:
+        value = BY_VERB.get((verb, name), BY_NAME.get(name, str))(value)
+    except InvalidArgument as error:
+        raise typer.BadParameter(f"{error.message}; {error.hint}") from None
+    if (kind := parameter.type_descriptor.annotation) in (int, float, list[int]):
+        with suppress(ValueError):  # typer says what is wrong with it
+            if math.isnan(number := float(value)) or (kind is not float and abs(number) > 2 * NUMBER_MAX):
+                raise typer.BadParameter(f"{value[:40]!r} is out of range")
+    return value

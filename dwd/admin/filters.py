@@ -1,0 +1,41 @@
+"""Reads the names by which operators filter lists. A mistyped one must not look as if nothing had happened."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from difflib import get_close_matches
+
+from dwd.base.errors import InvalidArgument
+
+_BUCKET = re.compile(r"[a-z0-9._-]*")
+_CALLERS = ("user", "operator", "token", "node")
+
+
+def bucket_filter(text: str) -> str:
+    """Reads "photos" or "s3://photos/". The bucket may have been deleted. Raises InvalidArgument."""
+    name = re.sub(r"^(s3|dwd)://|/$", "", text.strip().lower())
+    if not _BUCKET.fullmatch(name) or (text and not name):
+        raise no_match(f"no bucket can be called {text[:64]!r}", "name one bucket, without a prefix or a pattern")
+    return name
+
+
+def caller_filter(text: str) -> str:
+    """Reads "user/ann". A bare name is refused, because a user and an operator may share it. Raises InvalidArgument."""
+    kind, _, name = text.strip().partition("/")
+    if text and (not name or "*" in name):
+        name = kind[:64] if "/" not in text else "NAME"
+        raise no_match(f"no caller is named {text[:64]!r}", f"write user/{name} or operator/{name}")
+    if kind.lower() not in _CALLERS and get_close_matches(kind.lower()[:64], _CALLERS, cutoff=0.75):
+        raise unknown("kind of caller", kind, _CALLERS, "write it like user/ann or operator/ann")
+    return text and f"{kind.lower()}/{name}"
+
+
+def unknown(what: str, text: str, known: Iterable[str], hint: str) -> InvalidArgument:
+    """Returns the refusal of a word that is none of the `known`. It suggests the nearest ones, or gives `hint`."""
+    close = get_close_matches(text[:64], list(known), cutoff=0.75)
+    return no_match(f"there is no {what} {text[:64]!r}", f"did you mean {' or '.join(close)}?" if close else hint)
+
+
+def no_match(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("filter.cannot_match", message, hint=hint)

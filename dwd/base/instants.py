@@ -1,0 +1,82 @@
+"""Parses instants, wherever a person types them. docs/values.md gives the grammar."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import exact_seconds
+from dwd.base.units import DAY_MS, UNIX_MS_MAX, format_instant
+
+BAD_TIME = "units.time"
+LATEST = "latest"
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_DAY = re.compile(r"\d{4}-?\d\d-?\d\d")
+_DAYS_AHEAD = {"yesterday": -1, "today": 0, "tomorrow": 1}
+_RELATIVE = re.compile(r"(?:now ?)?([+-]) ?(.+)|(in) (.+)|(.+) ago", re.IGNORECASE)
+
+
+def parse_time(text: str, now_unix_ms: int, *, ahead: bool = False, code: str = BAD_TIME) -> int:
+    """Returns the Unix ms, at least 1, of a time of ISO 8601, of "yesterday", or of "2h ago". The default zone is UTC.
+
+    A bare duration counts back from now, or with `ahead` forward. Raises InvalidArgument with `code`.
+    """
+    with suppress(InvalidArgument):
+        if (unix_ms := _unix_ms(" ".join(text.split()), now_unix_ms, ahead=ahead)) <= UNIX_MS_MAX:
+            return max(1, unix_ms)
+    raise InvalidArgument(
+        code, f"not a time: {text[:40]!r}", hint="write it like 2h, 7d, 2026-03-01 or 2026-03-01T22:00Z"
+    )
+
+
+def parse_span(since: str, until: str, now_unix_ms: int) -> dict[str, int]:
+    """Returns `from_unix_ms` and `to_unix_ms` of times that `parse_time` reads, and 0 for an empty one.
+
+    A day at the end counts whole. Raises InvalidArgument.
+    """
+    end = until.strip().lower()
+    whole_day = DAY_MS if _DAY.fullmatch(end) or end in _DAYS_AHEAD else 0
+    return {
+        "from_unix_ms": parse_time(since, now_unix_ms) if since else 0,
+        "to_unix_ms": parse_time(until, now_unix_ms) + whole_day if until else 0,
+    }
+
+
+def parse_since(text: str, now_unix_ms: int, *, code: str = BAD_TIME) -> int:
+    """Does as `parse_time` for the start of a search, which would find nothing if it lay in the future."""
+    if (unix_ms := parse_time(text, now_unix_ms, code=code)) > now_unix_ms:
+        hint = f"it is {format_instant(now_unix_ms)}, and a time without a zone is in UTC"
+        raise InvalidArgument(code, f"{text[:40]!r} lies in the future", hint=hint)
+    return unix_ms
+
+
+def restore_point(text: str, now_unix_ms: int) -> str:
+    """Returns the instant of a restore as jobs keep it: empty, "latest", or a time of ISO 8601 with its zone.
+
+    Raises InvalidArgument.
+    """
+    if text.lower() in {"", LATEST}:
+        return text.lower()
+    with suppress(ValueError):
+        if datetime.fromisoformat(text).tzinfo:
+            return text
+    return format_instant(parse_time(text, now_unix_ms, code="restore.arguments"))
+
+
+def _unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
+    word = text.lower()
+    if word == "now":
+        return now_unix_ms
+    if word in _DAYS_AHEAD:
+        return (now_unix_ms // DAY_MS + _DAYS_AHEAD[word]) * DAY_MS
+    if re.fullmatch(r"@\d{1,12}(\.\d{1,9})?", word):
+        return int(exact_seconds(f"{word[1:]}s") * 1000)
+    if not re.fullmatch(r"\d{9,}", word):  # Python would read some Unix times as a day and an hour
+        with suppress(ValueError):
+            moment = datetime.fromisoformat(re.sub(r" ?(UTC|GMT)$", "Z", text.upper()))
+            return (moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH) // timedelta(milliseconds=1)
+    if found := _RELATIVE.fullmatch(text):
+        ahead, text = found[1] == "+" or bool(found[3]), found[2] or found[4] or found[5]
+    return now_unix_ms + (1 if ahead else -1) * int(exact_seconds(text) * 1000)

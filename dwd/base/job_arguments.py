@@ -1,0 +1,85 @@
+"""Rewrites the typed arguments of jobs into the spellings that every release reads.
+
+A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
+
+Hazard: a node checks rights and frameworks by a job's booleans. So `normalized` must come before those checks, and only
+`with_plain_values` may come after them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from dwd.base.choices import spelled_as
+from dwd.base.instants import restore_point
+from dwd.base.quantities import in_unit, plain_duration, plain_rate
+
+Rewrite = Callable[[str], str]
+
+
+def _word(*words: str) -> Rewrite:
+    return partial(spelled_as, words=words)
+
+
+def _choice(text: str) -> str:
+    return text.strip().lower().replace("_", "-")
+
+
+_YES, _TRUE, _SECONDS = _word("yes", "no"), _word("true", "false"), partial(in_unit, unit="seconds")
+_UPGRADE = {"method": _choice, "on_failure": _choice, **dict.fromkeys(("soak", "auto_finalize", "leave"), _SECONDS)}
+_VALUES: Mapping[str, Mapping[str, Rewrite]] = {
+    "authority.rotate": {"operators_minutes": partial(in_unit, unit="minutes")},
+    "backup.verify": {"timeout": plain_duration},
+    "bucket.copy": {"rate": plain_rate},
+    "bucket.import": {"rate": plain_rate},
+    "bucket.mirror": {"rate": plain_rate, "every": _SECONDS},
+    "class.dispose": {"class": _choice},
+    "drill.run": dict.fromkeys(("rto", "rpo", "timeout"), plain_duration),
+    "failover.node": {"drain": plain_duration},
+    "failover.zone": {"drain": plain_duration},
+    "upgrade.regions": {**_UPGRADE, "hold": _SECONDS},
+    "upgrade.roll": _UPGRADE,
+    "upgrade.rollback": _UPGRADE,
+}
+_WORDS: Mapping[str, Mapping[str, Rewrite]] = {
+    "backup.restore": {
+        "versions": _choice,
+        **dict.fromkeys(("overwrite", "accounts", "connect", "instant", "fresh", "drill"), _TRUE),
+    },
+    "backup.run": {"full": _TRUE},
+    "backup.take_over": {"discard": _TRUE},
+    "backup.verify": {"depth": _choice},
+    "bucket.empty": {"versions": _choice},
+    "bucket.import": {"replace": _choice},
+    "bucket.mirror": {"outward": _YES, "delete": _YES},
+    "bucket.profile": {"tier": _choice, "criticality": _choice, "fallback": _YES, "convert": _YES},
+    "cluster.verify": {"pages": _YES},
+    "drill.run": {"scenario": _choice},
+    "failover.node": {"return": _YES},
+    "failover.zone": {"return": _YES},
+    "object.delete": {"versions": _choice},
+    "scrub": {"speed": _choice},
+}
+
+
+def normalized(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
+    """Does as `with_plain_values` and `with_plain_words`. Raises InvalidArgument."""
+    return with_plain_words(kind, with_plain_values(kind, arguments, now_unix_ms))
+
+
+def with_plain_words(kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
+    """Rewrites the booleans and choices that jobs read in one spelling only."""
+    return _rewritten(arguments, _WORDS.get(kind, {}))
+
+
+def with_plain_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
+    """Rewrites rates, durations and instants, and the choices that jobs read in any case. Raises InvalidArgument."""
+    rewrites = dict(_VALUES.get(kind, {}))
+    if kind in {"backup.restore", "drill.run"}:
+        rewrites["at"] = partial(restore_point, now_unix_ms=now_unix_ms)
+    return _rewritten(arguments, rewrites)
+
+
+def _rewritten(arguments: Mapping[str, str], rewrites: Mapping[str, Rewrite]) -> dict[str, str]:
+    return {name: text and rewrites.get(name, str)(text) for name, text in arguments.items()}

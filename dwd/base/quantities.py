@@ -1,0 +1,146 @@
+"""Parses sizes, rates and durations, wherever a person types them. docs/values.md gives the grammar.
+
+Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `plain_rate` and `plain_duration` return.
+"""
+
+from __future__ import annotations
+
+import re
+from fractions import Fraction
+from functools import lru_cache
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import NUMBER_MAX
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, MINUTE_SECONDS, format_seconds, years_seconds
+
+DURATION_SECONDS_MAX = 10**9 * DAY_SECONDS
+_CHARACTERS_MAX = 200
+_NUMBER = r"(\d+(?:_\d+)*(?:\.\d+)?|\.\d+)"
+_SIZE = re.compile(rf"{_NUMBER} ?(?:([kmgtpe])(i?))?(b|bytes?)?")
+_PER_SECOND = re.compile(r" ?/ ?s(ec|econd)?$", re.IGNORECASE)
+_BITS = re.compile(r"(?i:bits?)$|bps$")
+_PART = re.compile(rf"{_NUMBER} ?([a-z]+) ?")
+_ISO_DURATION = re.compile(r"p((?:[\d.]+[ywd])*)(?:t((?:[\d.]+[hms])+))?")
+_YEAR_SECONDS = 365 * DAY_SECONDS + DAY_SECONDS // 4
+UNIT_SECONDS = {
+    word: Fraction(seconds)
+    for words, seconds in (
+        ("ms msec millisecond milliseconds", Fraction(1, 1000)),
+        ("s sec secs second seconds", 1),
+        ("m min mins minute minutes", MINUTE_SECONDS),
+        ("h hr hrs hour hours", HOUR_SECONDS),
+        ("d day days", DAY_SECONDS),
+        ("w week weeks", 7 * DAY_SECONDS),
+        ("y year years", _YEAR_SECONDS),
+    )
+    for word in words.split()
+}
+
+
+def parse_bytes(text: str) -> int:
+    """Returns the bytes of "4096", "1.5 TiB", "10G" (binary) or "10GB" (decimal). Raises InvalidArgument."""
+    if text.isdecimal() and len(text) < len(str(NUMBER_MAX)):  # settings are stored so, and are read often
+        return int(text)
+    found = _SIZE.fullmatch(_folded(text))
+    if found is None:
+        raise _bad_size(f"not a size: {text[:40]!r}")
+    number, prefix, binary, unit = found.groups()
+    base = 1000 if unit and not binary else KIB
+    count = int(Fraction(number) * base ** ("kmgtpe".index(prefix) + 1 if prefix else 0))
+    if count > NUMBER_MAX:
+        raise _bad_size(f"{text[:40]!r} is too large: a size is below 8 EiB")
+    if not count and Fraction(number):  # 0 often stands for no limit
+        raise _bad_size(f"{text[:40]!r} is less than a byte")
+    return count
+
+
+def parse_rate(text: str) -> int:
+    """Returns the bytes a second of "50MiB", "50MiB/s", "400Mbit/s" or "400Mbps". Raises InvalidArgument."""
+    size, per_second = _PER_SECOND.subn("", text.strip())
+    if per_second and size.endswith("b") and not size.endswith("ib"):
+        raise _bad_size(f"{text[:40]!r} may mean bits or bytes", "write it like 50MB/s or 400Mbit/s")
+    size, bits = _BITS.subn("B", size)
+    return -(-parse_bytes(size) // 8) if bits else parse_bytes(size.replace("Bps", "B"))
+
+
+@lru_cache(maxsize=256)
+def parse_duration(text: str) -> int:
+    """Returns the whole seconds of "90s", "1h30m", "2 weeks" or "P1D". Raises InvalidArgument."""
+    seconds = exact_seconds(text)
+    if seconds.denominator != 1:
+        raise _bad_duration(f"{text[:40]!r} is not a whole number of seconds")
+    return int(seconds)
+
+
+def exact_seconds(text: str) -> Fraction:
+    """Does as `parse_duration`, and keeps fractions. Whole years include their leap days."""
+    parts = _parts(text)
+    seconds = Fraction(
+        sum(
+            years_seconds(int(count)) if unit == _YEAR_SECONDS and count.denominator == 1 else count * unit
+            for unit, count in parts.items()
+        )
+    )
+    if seconds > DURATION_SECONDS_MAX:
+        raise _bad_duration(f"{text[:40]!r} is too long")
+    return seconds
+
+
+def in_unit(text: str, unit: str) -> str:
+    """Rewrites a value for a number that has a unit of its own: "2h" in "minutes" is "120", "5%" in "percent" is "5".
+
+    A bare number, and a value of another unit, stay as they are. Raises InvalidArgument.
+    """
+    if unit == "percent":
+        return text.removesuffix("%").strip()
+    if not (text.strip()[-1:].isalpha() and re.search(r"\d", text)):
+        return text
+    if unit == "bytes":
+        return str(parse_bytes(text))
+    if unit not in UNIT_SECONDS:
+        return text
+    parts, size = _parts(text), UNIT_SECONDS[unit]
+    number = parts[size] if parts.keys() == {size} else exact_seconds(text) / size
+    return str(number if number.denominator == 1 else float(number))
+
+
+def plain_rate(text: str) -> str:
+    """Returns a rate in a spelling that every release reads; one that is so already stays. Raises InvalidArgument."""
+    count = parse_rate(text)
+    return text if re.fullmatch(r"\d+(\.\d+)? *(([kmgt]i?)?b)?", text, re.IGNORECASE) else str(count)
+
+
+def plain_duration(text: str) -> str:
+    """Does for a duration what `plain_rate` does for a rate."""
+    return text if re.fullmatch(r"\d{1,9}[smhd]", text) else format_seconds(parse_duration(text))
+
+
+def _parts(text: str) -> dict[Fraction, Fraction]:
+    """Returns how many there are of each unit, by its seconds."""
+    folded = _folded(text)
+    if folded == "0":
+        return {}
+    if iso := _ISO_DURATION.fullmatch(folded):
+        folded = "".join(iso.groups(""))
+    found = _PART.findall(folded)
+    parts = {UNIT_SECONDS[unit]: Fraction(count) for count, unit in found if unit in UNIT_SECONDS}
+    if not parts or len(parts) != len(found) or _PART.sub("", folded):
+        raise _bad_duration(f"not a time: {text[:40]!r}")
+    may_be_months = any(unit == "m" for _, unit in found) and ("M" in text or UNIT_SECONDS["y"] in parts)
+    if may_be_months and not iso and parts.keys().isdisjoint({1, HOUR_SECONDS}):
+        raise _bad_duration(
+            f"{text[:40]!r} may mean minutes or months", "write minutes like 6min, and months like 180d"
+        )
+    return parts
+
+
+def _folded(text: str) -> str:
+    return " ".join(text.lower().split()) if len(text) <= _CHARACTERS_MAX else ""
+
+
+def _bad_size(message: str, hint: str = "write it like 512KiB, 64MiB or 1GiB") -> InvalidArgument:
+    return InvalidArgument("size.malformed", message, hint=hint)
+
+
+def _bad_duration(message: str, hint: str = "write it like 30s, 10m, 1h or 1d") -> InvalidArgument:
+    return InvalidArgument("units.duration", message, hint=hint)

@@ -1,0 +1,85 @@
+"""Files as Notepad and PowerShell write them."""
+
+from __future__ import annotations
+
+import ast
+import io
+from pathlib import Path
+
+import pytest
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import ClusterId
+from dwd.base.user_files import read_keys, read_secret, read_text
+from dwd.config.load import load
+from dwd.dr.repository.identities import Identity, read_identity
+from dwd.node.tls import ReloadingTls
+from dwd.runtime.clock import SystemClock
+from dwd.security.authority import create_authority
+from tools.file_readers import own_readers
+
+
+@pytest.fixture
+def file(tmp_path: Path) -> Path:
+    return tmp_path / "file"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+@pytest.mark.parametrize(("mark", "end"), [("", "\n"), ("\ufeff", "\r\n"), ("", "\r")])
+def test_text_is_the_same_however_it_was_saved(
+    file: Path, monkeypatch: pytest.MonkeyPatch, encoding: str, mark: str, end: str
+) -> None:
+    text = "pass wörd上 \nmore\n"  # in UTF-16, 上 holds the byte of a line end
+    file.write_bytes((mark + text.replace("\n", end)).encode(encoding))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(file.read_bytes())))
+    assert read_text(file) == read_keys(file).decode() == read_secret(file, whole=True) + "\n" == text
+    assert read_secret(file) == read_secret("-") == "pass wörd上"
+
+
+@pytest.mark.parametrize("content", [b"a\r\nK\xf6ln", b"one\n" + "appended".encode("utf-16-le")])
+def test_the_line_is_named_when_its_encoding_is_unknown(file: Path, content: bytes) -> None:
+    file.write_bytes(content)
+    with pytest.raises(OSError, match="not UTF-8 in line 2"):
+        read_text(file)
+
+
+@pytest.mark.parametrize("content", [b"", b" \r\n", b"\xef\xbb\xbf", b"\xff\xfe\r\0\n\0", b"p\xef\xbf\xbdss"])
+def test_secret_is_refused_when_empty_or_damaged(file: Path, content: bytes) -> None:
+    file.write_bytes(content)
+    for whole in (False, True):
+        with pytest.raises(OSError, match=r"empty|replaced"):
+            read_secret(file, whole=whole)
+
+
+def test_file_is_refused_when_it_never_ends() -> None:
+    for read in (read_text, read_keys, read_secret):
+        with pytest.raises(OSError, match="too large"):
+            read("/dev/zero")
+
+
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-8-sig", "utf-16"])
+def test_keys_are_the_same_when_an_editor_added_a_comment(file: Path, encoding: str) -> None:
+    def save(path: Path, text: str) -> Path:
+        path.write_text(f"# Jörg\n{text}", encoding, newline="\r\n")
+        return path
+
+    identity = Identity(secret=bytes(range(32)), pins=("ab" * 32,))
+    assert read_identity(save(file, identity.text())) == identity
+    pair = create_authority(ClusterId("ab" * 16), clock=SystemClock()).issue_operator("ann", clock=SystemClock())
+    served = ReloadingTls("s3", save(file, pair.certificate.decode()), save(file.with_name("key"), pair.key.decode()))
+    assert served.chain.endswith(pair.certificate)
+
+
+def test_settings_are_read_from_utf16_and_refused_when_too_deep(file: Path) -> None:
+    file.write_text('[node]\r\nname = "n7"', "utf-16")
+    assert load(file, {}).node.name == "n7"
+    for value in ("[" * 3000 + "]" * 3000, "9" * 5000, "0x" + "f" * 5000):
+        file.write_text(f"[raft]\ntick_ms = {value}")
+        with pytest.raises(InvalidArgument, match="not TOML"):
+            load(file, {})
+
+
+def test_a_second_reader_is_found() -> None:
+    source = "p.read_text()\nopen(p)\np.open('rb')\nsys.stdin.read()\np.open('w')\nread_text(p)"
+    found = own_readers("dwctl/new.py", ast.walk(ast.parse(source)))
+    assert sorted(line.split(":")[1] for line in found) == ["1", "2", "3", "4"]

@@ -1,0 +1,60 @@
+"""Finds code that reads a file or standard input without `dwd.base.user_files`."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterable, Iterator
+
+ALLOWED = {
+    "the reader itself": "dwd/base/user_files.py dwd/connections/tls.py",
+    "a program that stands alone": "dwd/base/audit/verifier.py",
+    "answers and keys at a terminal": "dwctl/output.py",
+    "objects, archives and signed files, which are streamed as bytes": """
+        dwctl/commands/bucket_rules.py:_head dwctl/commands/compliance/evidence.py:verify dwctl/commands/object_.py:put
+        dwctl/copying/ dwd/advisories/building.py:_files dwd/advisories/scanning.py:_consult
+        dwd/dr/repository/targets/directory.py dwd/slots/artefact.py
+    """,
+    "files of the kernel, of Kubernetes or of the package": """
+        dwctl/commands/audit/exporting.py dwd/admin/rpc/status.py dwd/attestation/library.py dwd/base/requirements.py
+        dwd/console/rendering.py dwd/diagnosis/system.py dwd/dr/runbooks/library.py dwd/dr/scratch/
+        dwd/kubernetes/api.py dwd/meta/store/database.py dwd/node/gateway_workers/build.py dwd/runtime/
+    """,
+    "files that dwd or dwctl wrote for itself": """
+        dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/compliance/checks/crypto.py dwd/devices/
+        dwd/dr/drills/scenarios/corruption.py dwd/node/devices.py dwd/node/dr/restore.py dwd/node/initialise.py
+        dwd/node/joining.py dwd/node/pod.py dwd/node/quickstart.py dwd/node/starts.py dwd/raft/snapshots/
+        dwd/security/identity.py dwd/slots/examining.py dwd/slots/installing.py dwd/slots/link.py
+        dwd/slots/shelf.py:locked dwd/slots/shelf.py:origin dwd/testing/ dwd/upgrade/offline/images.py
+    """,
+}
+"""The folders, modules and functions that may, by their reason."""
+_PLACES = tuple(place for places in ALLOWED.values() for place in places.split())
+
+
+def own_readers(name: str, nodes: Iterable[ast.AST]) -> Iterator[str]:
+    """Yields a line for each breach. `nodes` are those of a module, each before its children."""
+    if name.startswith(_PLACES):
+        return
+    exempt: set[ast.AST] = set()
+    for node in nodes:
+        if isinstance(node, ast.FunctionDef) and f"{name}:{node.name}" in _PLACES:
+            exempt.update(ast.walk(node))
+        elif isinstance(node, ast.Await):  # no file is read so
+            exempt.add(node.value)
+        elif isinstance(node, ast.Call | ast.Attribute) and node not in exempt and _reads(node):
+            yield f"{name}:{node.lineno}: reads a file itself: use dwd.base.user_files, or see tools/file_readers.py"
+
+
+def _reads(node: ast.AST) -> bool:
+    match node:
+        case ast.Attribute(value=ast.Attribute(attr="stdin"), attr="read" | "readline" | "readlines" | "buffer"):
+            return True
+        case ast.Attribute(attr="O_RDONLY" | "load_cert_chain" | "FileText" | "FileBinaryRead"):
+            return True
+        case ast.Call(func=ast.Attribute(attr="read_text" | "read_bytes"), args=[] | [ast.Constant()]):
+            return True
+        case ast.Call(func=ast.Name(id="open"), args=[_, *rest]) | ast.Call(func=ast.Attribute(attr="open"), args=rest):
+            modes = [*rest[:1], *(one.value for one in node.keywords if one.arg == "mode")]
+            return not modes or str(getattr(modes[0], "value", "")).startswith("r")
+        case _:
+            return False
