@@ -107,7 +107,7 @@ def read_cluster(path: Path) -> ClusterContext:
             NodeEntry(
                 id=n["id"],
                 name=n.get("name", n["id"]),
-                grpc=n["grpc"],
+                grpc=str(n["grpc"]),
                 s3=n.get("s3", ""),
                 admin=n.get("admin", ""),
                 data_dir=n.get("data_dir", ""),

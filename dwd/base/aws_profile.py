@@ -7,6 +7,7 @@ Source: AWS SDKs and Tools Reference, "Shared config and credentials files", "En
 from __future__ import annotations
 
 import configparser
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -83,4 +84,8 @@ def _section(text: str, name: str) -> dict[str, str]:
     except configparser.Error:
         # Its message would show the line, and with it a secret.
         raise InvalidArgument("aws.profile", "a file with AWS profiles cannot be read: it has no [sections]") from None
-    return dict(parser[name]) if parser.has_section(name) else {}
+    said = parser[name].items() if parser.has_section(name) else ()
+    values = {key: re.split(r"[ \t][#;] ", value)[0].strip() for key, value in said}
+    if values.get("aws_access_key_id", "").startswith(("'", '"')):
+        raise InvalidArgument("aws.profile", f"the keys of [{name}] stand in quotation marks", hint="leave those out")
+    return values

@@ -26,7 +26,7 @@ from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
 from dwd.node import cli_slot
 from dwd.node.cli_formats import about, examine, migrate, trial
-from dwd.node.cli_io import ConfigOption, JsonFlag, say
+from dwd.node.cli_io import ConfigOption, JsonFlag, refusing_bad_values, say
 from dwd.node.cli_pod import pod
 from dwd.node.cli_quickstart import quickstart
 from dwd.runtime.importing import importing
@@ -305,7 +305,8 @@ def main(command: typer.Typer = app) -> None:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
     try:
-        command()
+        with refusing_bad_values():
+            command()
     except DwError as error:
         sys.stderr.write(report(error))
         sys.exit(exit_code(error))

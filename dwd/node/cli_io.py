@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import errno
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import visible_lines
 from dwd.base.quantities import in_unit
 
@@ -28,6 +31,25 @@ def seconds_option(least: int, meaning: str) -> Any:
         raise typer.BadParameter(f"give {least} or more seconds, or a time like 5m")
 
     return typer.Option(parser=seconds, metavar="TIME", help=meaning)
+
+
+@contextmanager
+def refusing_bad_values() -> Iterator[None]:
+    """Raises InvalidArgument for an argument that is not UTF-8, and for a path that can name no file.
+
+    Other errors of the system pass, because they may be a failure of the daemon.
+    """
+    try:
+        yield
+    except UnicodeEncodeError as error:
+        if (word := next((one for one in sys.argv if not one.isprintable()), None)) is None:
+            raise
+        raise InvalidArgument("node.argument", f"{word[:40]!a} is not UTF-8", hint="check the locale") from error
+    except OSError as error:
+        if error.errno not in {errno.ENAMETOOLONG, errno.EISDIR, errno.ENOTDIR, errno.ELOOP}:
+            raise
+        message = f"cannot use {str(error.filename)[:200]}: {error.strerror}"
+        raise InvalidArgument("node.argument", message, hint="check the path") from error
 
 
 def say(text: str) -> None:

@@ -22,7 +22,7 @@ def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tup
     """
     try:
         path.parent.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
-        scratch = path.with_name(f".{path.name}.new")
+        scratch = path.parent / f".{path.name}.new"
         scratch.unlink(missing_ok=True)
         descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
         with os.fdopen(descriptor, "wb") as stream:

@@ -39,3 +39,11 @@ def test_environment_has_keys_or_none() -> None:
     assert found is not None
     assert (found.access_key, found.session_token, found.region) == ("A", "t", "r")
     assert "'s'" not in repr(found)
+
+
+def test_neither_a_comment_nor_quotation_marks_become_part_of_a_key() -> None:
+    text = "[a]\naws_access_key_id = AK  # new\naws_secret_access_key = #S;K\n"
+    found = keys_in_profile(text, "", "a")
+    assert (found.access_key, found.secret_key) == ("AK", "#S;K")
+    with pytest.raises(InvalidArgument, match="quotation marks"):
+        keys_in_profile(text.replace("AK", '"AK"'), "", "a")

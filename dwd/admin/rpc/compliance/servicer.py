@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import grpc
 
 from dwd.admin.context import AdminContext
+from dwd.admin.filters import bucket_filter
 from dwd.admin.rpc.compliance import frameworks
 from dwd.admin.rpc.dr.local_admin import person_behind
 from dwd.admin.settings.snapshot import read_snapshot
@@ -86,7 +87,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._grant(await self._context.compliance.register.grant(wish, request.seconds))
 
     async def ListGrants(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._context.compliance.register.grants, request.bucket)
+        return await self._listed(self._context.compliance.register.grants, bucket_filter(request.bucket))
 
     async def RevokeGrant(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
         return self._grant(await self._context.compliance.register.revoke(request.id))
@@ -97,7 +98,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return self._grant(await self._context.compliance.register.break_glass(wish, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._context.compliance.register.emergencies, request.bucket)
+        return await self._listed(self._context.compliance.register.emergencies, bucket_filter(request.bucket))
 
     async def CloseBreakGlass(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
         return self._grant(await self._context.compliance.register.close(request.id))
@@ -148,9 +149,8 @@ def _scope(request: pb.FrameworkRequest) -> Scope:
 def _chosen(scopes: Iterable[Scope], request: pb.ComplianceStatusRequest) -> list[Scope]:
     """What the cluster enables holds for the bucket too."""
     wanted = {_word(Framework, request.framework, "framework")} if request.framework else set(Framework)
-    found = (
-        one for one in scopes if one.framework in wanted and (not request.bucket or one.bucket in {"", request.bucket})
-    )
+    bucket = bucket_filter(request.bucket)
+    found = (one for one in scopes if one.framework in wanted and (not bucket or one.bucket in {"", bucket}))
     return sorted(found, key=lambda one: (one.framework, one.bucket))
 
 
