@@ -27,7 +27,11 @@ def _choice(text: str) -> str:
 
 
 _YES, _TRUE, _SECONDS = _word("yes", "no"), _word("true", "false"), partial(in_unit, unit="seconds")
-_UPGRADE = {"method": _choice, "on_failure": _choice, **dict.fromkeys(("soak", "auto_finalize", "leave"), _SECONDS)}
+_UPGRADE: Mapping[str, Rewrite] = {
+    "method": _choice,
+    "on_failure": _choice,
+    **dict.fromkeys(("soak", "auto_finalize", "leave"), _SECONDS),
+}
 _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
     "authority.rotate": {"operators_minutes": partial(in_unit, unit="minutes")},
     "backup.verify": {"timeout": plain_duration},

@@ -12,7 +12,6 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.objects.core.content_judge import DOCUMENT_BYTES_MAX
@@ -33,7 +32,7 @@ def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
     found: dict[str, Any] = {}
     for name, text in pairs:
         field = message.DESCRIPTOR.fields_by_name[name]
-        value = _TRUTH.get(spelled_as(text, _TRUTH), text) if field.type == FieldDescriptor.TYPE_BOOL else text
+        value = _TRUTH.get(text, text) if field.type == FieldDescriptor.TYPE_BOOL else text
         if field.is_repeated:
             found.setdefault(name, []).append(value)
         else:

@@ -37,7 +37,7 @@ def test_first_rule_that_applies_holds(day: int, hour: int, megabytes: int) -> N
     assert rate_at(rules, int(moment.timestamp() * 1000)) == megabytes * 10**6
 
 
-@pytest.mark.parametrize("text", ["Mon", "5MB", "5Mb/s", "0B/s", "25:00-26:00 5MB/s", "1..2MB/s", "1MB/s;" * 17])
+@pytest.mark.parametrize("text", ["Mon", "5MB/h", "5Mb/s", "0B/s", "25:00-26:00 5MB/s", "1..2MB/s", "1MB/s;" * 17])
 def test_malformed_schedule_is_refused(text: str) -> None:
     with pytest.raises(InvalidArgument):
         parse_schedule(text)
