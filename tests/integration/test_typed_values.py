@@ -8,7 +8,6 @@ import pytest
 
 from dwctl.context import read_cluster
 from dwctl.session import connected
-from dwd.base.errors import InvalidArgument
 from tests.integration.harness import Cluster
 
 
@@ -31,8 +30,12 @@ def test_node_refuses_what_can_have_no_effect_and_keeps_plain_values(make_cluste
         cluster.dwctl("bucket", "create", name).good()
     with connected(read_cluster(cluster.root / "cluster.json")) as client:
         channel = client.alert_channels_pb.AddAlertChannelRequest(name="hook", kind="webhook", secret="")
-        with pytest.raises(InvalidArgument, match="secret is empty"):
-            client.change(client.alert_channels.AddAlertChannel, channel)
+        channel.secret_url = "https://127.0.0.1:1/hook"
+        channel.networks.append("127.0.0.0/8")
+        channel.severities.append("none")
+        client.change(client.alert_channels.AddAlertChannel, channel)  # clients of 1.1 send "" for no secret
+        policy = client.alerts_pb.EscalationInfo(name="all", steps=[{"channels": ["hook"]}], group_by=["bucket"])
+        client.change(client.alerts.SetEscalation, policy)
         copy = client.jobs_pb.StartJobRequest(
             kind="bucket.copy", arguments={"from": "one/", "to": "two/", "rate": "1M/s"}
         )

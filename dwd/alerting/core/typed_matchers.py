@@ -35,23 +35,23 @@ def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[M
     return matchers
 
 
-def checked_label(text: str, rules: Mapping[str, Rule]) -> str:
-    """Returns the name of a label that some alert has. Raises InvalidArgument alert.matcher."""
-    known = {label for rule in rules.values() for label in _labels(rule)}
-    label = "rule" if text == "alertname" else spelled_as(text, known)  # Alertmanager calls it so
-    if label not in known:
-        raise _refused(f"no alert has a label {text[:64]!r}", f"the labels are {', '.join(sorted(known))}")
-    return label
+def spelled_label(text: str, rules: Mapping[str, Rule]) -> str:
+    """Returns the name of a label as alerts spell it, or else the text."""
+    return "rule" if text == "alertname" else spelled_as(text, _all_labels(rules))  # Alertmanager calls it so
 
 
 def _checked(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
-    label = checked_label(matcher.label, rules)
+    label = spelled_label(matcher.label, rules)
     value = quoted[2] if (quoted := _QUOTED.fullmatch(matcher.value)) else matcher.value
     matcher = replace(matcher, label=label, value=value.lower() if label in {*_NAMES, "severity"} else value)
     if label == "rule":
         return _one_of(matcher, rules, "see `dwctl alert rules list`")
     if label == "severity":
         return _one_of(matcher, [one.name.lower() for one in Severity], "say info, warning or critical")
+    if matcher.holds({}):  # every alert without that label fits
+        return matcher
+    if label not in (known := _all_labels(rules)):
+        raise _refused(f"no alert has a label {label!r}", f"the labels are {', '.join(sorted(known))}")
     if label in _NAMES and re.search(r"[,|=/\s]" if matcher.operator.endswith("~") else r"[,|=/\s*]", value):
         raise _refused(f"no {label} can be called {value!r}", f"name one, or write a pattern like '{label}=~a*'")
     return matcher
@@ -59,12 +59,14 @@ def _checked(matcher: Matcher, rules: Mapping[str, Rule]) -> Matcher:
 
 def _one_of(matcher: Matcher, values: Collection[str], hint: str) -> Matcher:
     matcher = replace(matcher, value=spelled_as(matcher.value, values))
-    positive = replace(matcher, operator="=~" if matcher.operator.endswith("~") else "=")
-    is_any = not matcher.value and matcher.operator.startswith("!")
-    if is_any or any(positive.holds({matcher.label: value}) for value in values):
+    if any(matcher.holds({matcher.label: value}) for value in values):
         return matcher
     close = get_close_matches(matcher.value, values, n=1)
     raise _refused(f"no {matcher.label} fits {matcher.value!r}", f"did you mean {close[0]}?" if close else hint)
+
+
+def _all_labels(rules: Mapping[str, Rule]) -> set[str]:
+    return {label for rule in rules.values() for label in _labels(rule)}
 
 
 def _labels(rule: Rule) -> set[str]:

@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument
 
 ROOT = Path(__file__).parents[3]
 BY_NAME = {rule.name: rule for rule in RULES}
-ODD = Act(at_ms=1, kind=Kind.READ, outcome=Outcome.FAILED, action="s3:OfAnotherRelease", bucket="Capitals")
+ODD = Act(at_ms=1, kind=Kind.READ, outcome=Outcome.FAILED, action="s3:OfAnotherRelease", bucket="Capitals", user="bob")
 
 
 class History:
@@ -37,6 +37,7 @@ FILTERS = AuditFilters(History(), ["s3:CreateBucket", "s3:UploadPart"])
         ("action", ODD.action, ODD.action),
         ("bucket", "s3://Photos/", "photos"),
         ("bucket", ODD.bucket, ODD.bucket),
+        ("user", ODD.user, ODD.user),
         ("user", "User/ann", "user/ann"),
         ("address", "2001:DB8:0::1", "2001:db8::1"),
     ],
@@ -60,11 +61,18 @@ def test_matchers_are_spelled_as_alerts_are() -> None:
 
 @pytest.mark.parametrize(
     "typed",
-    ["rule=NodeDwn", "rule=~Zz*", "severity!=high", "host=n1", "node=n*", "node=n1 node=n2", "rule=NodeDown region=b"],
+    ["rule=NodeDwn", "rule=~Zz*", "severity=high", "host=n1", "node=n*", "node=n1 node=n2", "rule=NodeDown region=b"],
 )
 def test_matchers_are_refused_when_no_alert_can_fit(typed: str) -> None:
     with pytest.raises(InvalidArgument, match=r"alert\.matcher"):
         checked_matchers(typed.split(), BY_NAME)
+
+
+@pytest.mark.parametrize(
+    "typed", ["bucket!=logs", "bucket=", "bucket=~*", "rule!~Test*", "severity!=none", "node!=a,b"]
+)
+def test_matcher_is_kept_when_every_alert_fits(typed: str) -> None:
+    assert list(map(str, checked_matchers([typed], BY_NAME))) == [typed]
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.remotes import check_authority
-from dwd.alerting.channels.core.channel import Channel, Genie, Kind, Mail, Secrets
+from dwd.alerting.channels.core.channel import Channel, Genie, Mail, Secrets
 from dwd.alerting.channels.core.checks import checked, parse_kind, parse_severities
 from dwd.alerting.channels.core.notification import Delivered, Notification, Refused
 from dwd.alerting.channels.store import CHANNELS_MAX, ChannelStore
@@ -42,8 +42,6 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
-        if request.HasField("secret") and not request.secret.strip() and parse_kind(request.kind) is Kind.WEBHOOK:
-            raise InvalidArgument("alert.channel", "the secret is empty", hint="leave it out to send unsigned requests")
         rules = self._context.alerts.scene().rules
         channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)

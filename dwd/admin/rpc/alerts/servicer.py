@@ -12,7 +12,7 @@ from dwd.admin.rpc.alerts import reading
 from dwd.admin.rpc.alerts.messages import alert_infos, escalation_info, rule_info, silence_info
 from dwd.admin.rpc.leaders import from_node
 from dwd.alerting.core.rule import Severity
-from dwd.alerting.core.typed_matchers import checked_label, checked_matchers
+from dwd.alerting.core.typed_matchers import checked_matchers, spelled_label
 from dwd.alerting.engine.core import muting, outbox, policies, states, tuning
 from dwd.alerting.engine.core.ledger import Draft
 from dwd.alerting.engine.core.values import Alert, Policy, Silence, Step, Tuning
@@ -113,7 +113,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             matchers=checked_matchers(request.matchers, self._desk.scene().rules),
             steps=tuple(Step(after_seconds=one.after_seconds, channels=tuple(one.channels)) for one in request.steps),
             remind_seconds=request.remind_seconds,
-            group_by=tuple(checked_label(one, self._desk.scene().rules) for one in request.group_by),
+            group_by=tuple(spelled_label(one, self._desk.scene().rules) for one in request.group_by),
         )
 
         def keep(draft: Draft) -> None:  # the ledger was read just now, so this copy has a channel that is new

@@ -46,8 +46,9 @@ class AuditFilters:
 
     async def checked(self, query: Query) -> Query:
         """Returns the query as records spell its values. Raises InvalidArgument."""
-        corrected: dict[str, Any] = {"user": caller_filter(query.user)}
-        for field, read in (("action", self._action), ("address", _address), ("bucket", bucket_filter)):
+        corrected: dict[str, Any] = {}
+        readers = {"user": caller_filter, "action": self._action, "address": _address, "bucket": bucket_filter}
+        for field, read in readers.items():
             if not (text := getattr(query, field)):
                 continue
             try:

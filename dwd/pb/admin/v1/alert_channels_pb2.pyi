@@ -74,7 +74,7 @@ class AddAlertChannelRequest(_message.Message):
         *,
         name: _builtins.str = ...,
         kind: _builtins.str = ...,
-        secret: _builtins.str | None = ...,
+        secret: _builtins.str = ...,
         secret_url: _builtins.str = ...,
         endpoint: _builtins.str = ...,
         eu: _builtins.bool = ...,
@@ -87,13 +87,11 @@ class AddAlertChannelRequest(_message.Message):
         email: Global___EmailOptions | None = ...,
         replace: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_secret", b"_secret", "email", b"email", "opsgenie", b"opsgenie", "secret", b"secret"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["email", b"email", "opsgenie", b"opsgenie"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_secret", b"_secret", "authority", b"authority", "email", b"email", "endpoint", b"endpoint", "eu", b"eu", "kind", b"kind", "matchers", b"matchers", "name", b"name", "networks", b"networks", "opsgenie", b"opsgenie", "replace", b"replace", "reports", b"reports", "secret", b"secret", "secret_url", b"secret_url", "severities", b"severities"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "email", b"email", "endpoint", b"endpoint", "eu", b"eu", "kind", b"kind", "matchers", b"matchers", "name", b"name", "networks", b"networks", "opsgenie", b"opsgenie", "replace", b"replace", "reports", b"reports", "secret", b"secret", "secret_url", b"secret_url", "severities", b"severities"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType__secret: _TypeAlias = _typing.Literal["secret"]  # noqa: Y015
-    _WhichOneofArgType__secret: _TypeAlias = _typing.Literal["_secret", b"_secret"]  # noqa: Y015
-    def WhichOneof(self, oneof_group: _WhichOneofArgType__secret) -> _WhichOneofReturnType__secret | None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AddAlertChannelRequest: _TypeAlias = AddAlertChannelRequest  # noqa: Y015
 
