@@ -85,7 +85,13 @@ def _section(text: str, name: str) -> dict[str, str]:
         # Its message would show the line, and with it a secret.
         raise InvalidArgument("aws.profile", "a file with AWS profiles cannot be read: it has no [sections]") from None
     said = parser[name].items() if parser.has_section(name) else ()
-    values = {key: re.split(r"[ \t][#;] ", value)[0].strip() for key, value in said}
+    values = {key: _without_comment(key, value) for key, value in said}
     if values.get("aws_access_key_id", "").startswith(("'", '"')):
         raise InvalidArgument("aws.profile", f"the keys of [{name}] stand in quotation marks", hint="leave those out")
     return values
+
+
+def _without_comment(key: str, value: str) -> str:
+    """Keeps a secret whole unless it has the form that AWS gives it. Other servers take any password."""
+    bare: str = re.split(r"[ \t][#;] ", value)[0].strip()
+    return value if key == "aws_secret_access_key" and not re.fullmatch(r"[A-Za-z0-9/+]{40}", bare) else bare

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 from pathlib import Path
 from typing import Protocol
 
 from dwd.base.aws_profile import CONFIG_FILE, CREDENTIALS_FILE, AwsKeys, keys_in_environment, keys_in_profile
 from dwd.base.clock import Clock
-from dwd.base.errors import Unauthenticated
+from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.user_files import read_text
 from dwd.s3client.core.requests import Keys
 
@@ -69,7 +70,10 @@ class HostCredentials:
 
 
 def host_keys(profile: str) -> AwsKeys:
-    """Reads a profile of this machine, or without one its environment. Raises NotFound, Unauthenticated."""
+    """Reads a profile of this machine, or without one its environment.
+
+    Raises InvalidArgument, NotFound, Unauthenticated.
+    """
     found = (
         keys_in_profile(_text(CREDENTIALS_FILE), _text(CONFIG_FILE), profile)
         if profile
@@ -88,5 +92,7 @@ def _text(place: tuple[str, str]) -> str:
     path = Path(os.environ.get(variable) or Path.home() / below_home).expanduser()
     try:
         return read_text(path)
-    except OSError:
+    except OSError as error:
+        if error.errno in {errno.EILSEQ, errno.EFBIG}:
+            raise InvalidArgument("aws.profile", f"cannot read {path}: {error.strerror}") from None
         return ""

@@ -47,3 +47,9 @@ def test_neither_a_comment_nor_quotation_marks_become_part_of_a_key() -> None:
     assert (found.access_key, found.secret_key) == ("AK", "#S;K")
     with pytest.raises(InvalidArgument, match="quotation marks"):
         keys_in_profile(text.replace("AK", '"AK"'), "", "a")
+
+
+@pytest.mark.parametrize(("written", "secret"), [("my # password", "my # password"), ("k" * 40 + " # new", "k" * 40)])
+def test_comment_is_cut_from_a_secret_only_when_aws_made_it(written: str, secret: str) -> None:
+    text = f"[a]\naws_access_key_id = AK\naws_secret_access_key = {written}\n"
+    assert keys_in_profile(text, "", "a").secret_key == secret

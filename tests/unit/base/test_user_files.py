@@ -15,6 +15,7 @@ from dwd.config.load import load
 from dwd.dr.repository.identities import Identity, read_identity
 from dwd.node.tls import ReloadingTls
 from dwd.runtime.clock import SystemClock
+from dwd.s3client.credentials import host_keys
 from dwd.security.authority import create_authority
 from tools.file_readers import own_readers
 
@@ -83,3 +84,13 @@ def test_a_second_reader_is_found() -> None:
     source = "p.read_text()\nopen(p)\np.open('rb')\nsys.stdin.read()\np.open('w')\nread_text(p)"
     found = own_readers("dwctl/new.py", ast.walk(ast.parse(source)))
     assert sorted(line.split(":")[1] for line in found) == ["1", "2", "3", "4"]
+
+
+def test_profiles_of_a_node_are_not_taken_for_missing_when_in_a_code_page(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file.write_bytes(b"[a]\n# J\xf6rg\n")
+    for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
+        monkeypatch.setenv(name, str(file))
+    with pytest.raises(InvalidArgument, match="not UTF-8 in line 2"):
+        host_keys("a")
