@@ -18,11 +18,9 @@ import typer
 from dwctl.invocation import current
 from dwctl.job_display import Seen, Show, display
 from dwctl.output import Output, confirm
-from dwctl.papers import now_unix_ms
 from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
 from dwctl.session import as_document, output
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
-from dwd.base.job_arguments import normalized
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -67,9 +65,7 @@ def run_job(
     with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
     """
     sink = output(as_json)
-    request = client.jobs_pb.StartJobRequest(
-        kind=kind, arguments=normalized(kind, arguments, now_unix_ms()), force=force
-    )
+    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
     plan = ask_plan(client, request)
     agreed = _named_plan(client, plan)
     if dry_run or current().dry_run:
@@ -95,14 +91,24 @@ def start_job(
 ) -> str:
     """The job's id, for whoever shows its own plan or none. `agreed`: the hash of a plan that was shown."""
     sink = output(as_json)
-    request = client.jobs_pb.StartJobRequest(
-        kind=kind, arguments=normalized(kind, arguments, now_unix_ms()), force=force
-    )
+    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
     if current().dry_run:
         _print_plan(ask_plan(client, request), sink)
         raise typer.Exit
     named = _named_plan(client, ask_plan(client, request)) if current().plan else None
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
+
+
+def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
+    """Returns the arguments as jobs keep them, and says how an instant was read. Raises InvalidArgument."""
+    from dwctl.papers import now_unix_ms
+    from dwd.base.instants import interpretation
+    from dwd.base.job_arguments import normalized
+
+    arguments = normalized(kind, typed, now_unix_ms())
+    if arguments.get("at") != typed.get("at") and (note := interpretation("--at", typed["at"], arguments["at"])):
+        sink.for_question().note(note)
+    return arguments
 
 
 def _named_plan(client: AdminClient, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:

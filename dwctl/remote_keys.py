@@ -21,13 +21,13 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.user_files import read_keys, read_secret, read_text
 
 
-def find_keys(*, access_key: str, secret_file: str, profile: str) -> AwsKeys:
+def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsKeys:
     """The keys that the options name; without any, those of the environment. Raises InvalidArgument, NotFound."""
     if access_key and not secret_file:
         raise InvalidArgument(
             "remote.secret", "where is the secret of that access key?", hint="--secret-file FILE, or - for stdin"
         )
-    if secret_file:
+    if secret_file is not None:
         if not access_key or profile:
             raise InvalidArgument("remote.keys", "--secret-file goes with --access-key, and not with --profile")
         secret = read_option_secret(
@@ -59,13 +59,18 @@ def _text(place: tuple[str, str], environment: Mapping[str, str]) -> str:
         raise NotFound("remote.profile_file", f"cannot read {path}: {error.strerror}") from error
 
 
-def read_option_secret(option: str, file: str, *, code: str, code_if_empty: str, pem: bool = False) -> str:
+def read_option_secret(option: str, file: str | None, *, code: str, code_if_empty: str, pem: bool = False) -> str:
     """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place.
 
-    Raises NotFound with `code`, and InvalidArgument with `code_if_empty`.
+    Returns an empty text if the option is left out. Raises NotFound with `code`, and InvalidArgument with
+    `code_if_empty`.
     """
+    if file is None:
+        return ""
+    if not file:
+        raise InvalidArgument(code_if_empty, f"{option} is empty", hint="name a file; is a shell variable unset?")
     try:
-        return file and (read_keys(file, required=True).decode().strip() if pem else read_secret(file))
+        return read_keys(file, required=True).decode().strip() if pem else read_secret(file)
     except OSError as error:
         hint = f"{option} takes the name of a file that holds the secret, or - for standard input"
         if error.errno == errno.ENODATA:

@@ -26,7 +26,6 @@ from dwctl.invocation import Form, Invocation, invoked
 from dwctl.output import Output
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.exits import exit_code
-from dwd.base.quantities import parse_duration
 
 PREFIX = "shared_"
 
@@ -43,8 +42,8 @@ def _declared(
         bool, typer.Option("--dry-run", help="Say what would be done, and change nothing.")
     ] = False,
     shared_plan: Annotated[
-        str, typer.Option("--plan", metavar="HASH|FILE", help="Start only this plan of --dry-run; else exit 8.")
-    ] = "",
+        str | None, typer.Option("--plan", metavar="HASH|FILE", help="Start only this plan of --dry-run; else exit 8.")
+    ] = None,
     shared_timeout: Annotated[
         str, typer.Option("--timeout", metavar="TIME", help="Stop waiting after so long, like 10m, and exit 6.")
     ] = "",
@@ -69,6 +68,8 @@ def equip(verb: str, command: Any) -> None:
 
     def run(**given: Any) -> None:
         shared = {name.removeprefix(PREFIX): given.pop(name) for name in list(given) if name.startswith(PREFIX)}
+        if (given | shared).get("plan") == "":  # it would agree to any plan
+            raise InvalidArgument("dwctl.usage", "--plan is empty", hint="name a plan; is a shell variable unset?")
         invocation = _invocation(verb, shared, as_json=given.get("as_json", False))
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
@@ -113,10 +114,16 @@ def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocati
         form=chosen.pop() if chosen else Form.PEOPLE,
         raw_csv=raw_csv,
         dry_run=shared.get("dry_run", False),
-        plan=shared.get("plan", ""),
-        timeout_seconds=parse_duration(shared["timeout"]) if shared.get("timeout") else math.inf,
+        plan=shared.get("plan") or "",
+        timeout_seconds=_seconds(shared["timeout"]) if shared.get("timeout") else math.inf,
         upgrading=verb.startswith("upgrade "),
     )
+
+
+def _seconds(text: str) -> int:
+    from dwd.base.quantities import parse_duration  # most command lines do not need it
+
+    return parse_duration(text)
 
 
 def _withhold_local(verb: str, given: dict[str, Any]) -> None:

@@ -16,11 +16,15 @@ import typer
 from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
-from dwd.base.quantities import in_unit
 
 Rewrite = Callable[[str], str]
 _SWITCH = partial(spelled_as, words=("on", "off"))
-_SECONDS, _MINUTES, _DAYS, _BYTES = (partial(in_unit, unit=unit) for unit in ("seconds", "minutes", "days", "bytes"))
+
+
+def _in_unit(text: str, unit: str) -> str:
+    from dwd.base.quantities import in_unit  # most command lines do not need it
+
+    return in_unit(text, unit)
 
 
 def _keyword(*words: str) -> Rewrite:
@@ -33,6 +37,7 @@ def _priority(text: str) -> str:
     return severity.lower() + sign + priority.upper()
 
 
+_SECONDS, _MINUTES, _DAYS, _BYTES = (partial(_in_unit, unit=unit) for unit in ("seconds", "minutes", "days", "bytes"))
 BY_NAME: Mapping[str, Rewrite] = {
     **dict.fromkeys(("--audit", "--class", "--combine", "--compression", "--consistency", "--criticality"), str.lower),
     **dict.fromkeys(("--detector", "--down-to", "--format", "--kind", "--month", "--outcome", "--purpose"), str.lower),
@@ -44,8 +49,8 @@ BY_NAME: Mapping[str, Rewrite] = {
     **dict.fromkeys(("--minutes", "--objective", "--operators-within"), _MINUTES),
     **dict.fromkeys(("--days", "--keep-days", "--keep-point-in-time", "--lock-days", "--max-age", "days"), _DAYS),
     **dict.fromkeys(("--max-message-bytes", "--offset"), _BYTES),
-    "milliseconds": partial(in_unit, unit="ms"),
-    "percent": partial(in_unit, unit="percent"),
+    "milliseconds": partial(_in_unit, unit="ms"),
+    "percent": partial(_in_unit, unit="percent"),
 }
 """These names mean the same in every verb."""
 BY_VERB: Mapping[tuple[str, str], Rewrite] = {

@@ -116,7 +116,9 @@ def judge(
 
 def _schema(file: Path) -> str:
     with blaming(file):
-        return read_text(_regular(file)) or "\n"  # the node refuses that, and would take no text for no change
+        return (
+            read_text(file if file.is_fifo() or file.is_char_device() else _regular(file)) or "\n"
+        )  # the node refuses that, and would take no text for no change
 
 
 def _head(file: Path) -> bytes:

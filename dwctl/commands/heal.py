@@ -12,9 +12,7 @@ from dwctl.papers import now_unix_ms
 from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, fill_zeros, output
 from dwctl.watching import follow, show
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.quantities import (
-    parse_rate,
-)
+from dwd.base.quantities import parse_rate
 from dwd.base.short_ids import chosen_id
 from dwd.base.units import format_bytes
 

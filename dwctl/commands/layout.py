@@ -78,7 +78,9 @@ def plan(
 
 @app.command(epilog="Example: dwctl layout apply --plan 5f0c1d2e3b4a5968")
 def apply(
-    plan: Annotated[str, typer.Option(help="The plan that was shown, by its hash; default: what is staged now.")] = "",
+    plan: Annotated[
+        str | None, typer.Option(help="The plan that was shown, by its hash; default: what is staged now.")
+    ] = None,
     force: ForceFlag = False,
     yes: YesFlag = False,
     context: ContextOption = None,
@@ -86,7 +88,7 @@ def apply(
 ) -> None:
     """Put the staged layout in force. Refused when it is not what was shown, or when less would be survived."""
     with admin(context) as client:
-        digest = _staged(client, plan)
+        digest = _staged(client, plan or "")
         confirm("put the staged layout in force?", yes=yes)
         _apply(client, digest, output(as_json), force=force)
 

@@ -81,6 +81,8 @@ def join(
     as_json: JsonFlag = False,
 ) -> None:
     """Make this cluster a region. Users, keys, buckets and objects then travel both ways; users of one name are one."""
+    if not token_file:
+        raise NotFound("remote.secret_file", "--token-file is empty", hint="name a file, or - for standard input")
     confirm("Share all users, keys, buckets and objects with the federation, for good?", yes=yes)
     with admin(context) as client:
         sink = output(as_json)

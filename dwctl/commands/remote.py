@@ -26,7 +26,9 @@ EndpointOption = Annotated[
 RegionOption = Annotated[str, typer.Option(help="The region of its buckets; default: as known, else us-east-1.")]
 ProfileOption = Annotated[str, typer.Option(help="Take the keys of this profile in the AWS files of this machine.")]
 AccessKeyOption = Annotated[str, typer.Option(help="The access key; its secret comes by --secret-file.")]
-SecretFileOption = Annotated[str, typer.Option(help="A file whose first line is the secret key; - is standard input.")]
+SecretFileOption = Annotated[
+    str | None, typer.Option(help="A file whose first line is the secret key; - is standard input.")
+]
 AuthorityOption = Annotated[
     Path | None,
     typer.Option("--ca", help="PEM of the authority that signed its certificate, where the system knows it not."),
@@ -40,7 +42,7 @@ def add(
     region: RegionOption = "",
     profile: ProfileOption = "",
     access_key: AccessKeyOption = "",
-    secret_file: SecretFileOption = "",
+    secret_file: SecretFileOption = None,
     ca: AuthorityOption = None,
     virtual_host: Annotated[
         bool, typer.Option("--virtual-host", help="Buckets are part of the host's name there, as on AWS.")

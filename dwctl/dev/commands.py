@@ -24,6 +24,7 @@ from dwctl.dev.restoring import founding_options, restored_lines, wait_restored
 from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
 from dwctl.interrupts import interruptible
+from dwctl.jobs import job_arguments
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import Busy, DwError, InvalidArgument
@@ -90,6 +91,7 @@ def up(
     names = region_names(regions, witness)
     _check_zones(zones, nodes or 6, federation=bool(names))
     folder, sink = DevFolder(root=directory), output(as_json)
+    at = job_arguments("backup.restore", {"at": at}, output(as_json))["at"]
     said = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
     founding = founding_options(folder, said, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = supervision_of(folder, slots, release)

@@ -17,9 +17,7 @@ from dwctl.dev.links import LinkState, Pair, Rule
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import (
-    parse_rate,
-)
+from dwd.base.quantities import parse_rate
 from dwd.base.units import format_bytes
 
 DELAY_MS_MAX = 60_000

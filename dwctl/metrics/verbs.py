@@ -17,9 +17,7 @@ from dwctl.terminal import has_colours, width_of
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_since
-from dwd.base.quantities import (
-    parse_duration,
-)
+from dwd.base.quantities import parse_duration
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import exact_seconds
@@ -12,7 +12,6 @@ from dwd.base.units import DAY_MS, UNIX_MS_MAX, format_instant
 
 BAD_TIME = "units.time"
 LATEST = "latest"
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY = re.compile(r"\d{4}-?\d\d-?\d\d")
 _DAYS_AHEAD = {"yesterday": -1, "today": 0, "tomorrow": 1}
 _RELATIVE = re.compile(r"(?:now ?)?([+-]) ?(.+)|(in) (.+)|(.+) ago", re.IGNORECASE)
@@ -59,10 +58,23 @@ def restore_point(text: str, now_unix_ms: int) -> str:
     """
     if text.lower() in {"", LATEST}:
         return text.lower()
-    with suppress(ValueError):
-        if datetime.fromisoformat(text).tzinfo:
-            return text
+    if _has_zone(text):
+        return text
+    text = re.sub(r"(:\d\d[.,]\d{3})\d+", r"\1", text)  # rounding up would restore later changes
     return format_instant(parse_time(text, now_unix_ms, code="restore.arguments"))
+
+
+def interpretation(option: str, text: str, instant: str) -> str:
+    """Returns a sentence that says which `instant` a text was read as. It is empty if the text leaves no doubt."""
+    if text.lower() in {"", LATEST} or _has_zone(text):
+        return ""
+    return f"{option} {text!r} is read as {instant}: times are in UTC, not local time, unless they name a zone"
+
+
+def _has_zone(text: str) -> bool:
+    with suppress(ValueError):
+        return datetime.fromisoformat(text).tzinfo is not None
+    return False
 
 
 def _unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
@@ -76,7 +88,7 @@ def _unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
     if not re.fullmatch(r"\d{9,}", word):  # Python would read some Unix times as a day and an hour
         with suppress(ValueError):
             moment = datetime.fromisoformat(re.sub(r" ?(UTC|GMT)$", "Z", text.upper()))
-            return (moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH) // timedelta(milliseconds=1)
+            return round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
     if found := _RELATIVE.fullmatch(text):
         ahead, text = found[1] == "+" or bool(found[3]), found[2] or found[4] or found[5]
     return now_unix_ms + (1 if ahead else -1) * int(exact_seconds(text) * 1000)

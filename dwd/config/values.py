@@ -14,11 +14,7 @@ from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import parse_number
-from dwd.base.quantities import (
-    in_unit,
-    parse_bytes,
-    parse_rate,
-)
+from dwd.base.quantities import in_unit, parse_bytes, parse_rate
 from dwd.validation.names import LABEL, NAME
 from dwd.validation.rules import Rule
 

@@ -13,9 +13,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import (
-    parse_rate,
-)
+from dwd.base.quantities import parse_rate
 from dwd.settings.declaration import Level, Setting
 from dwd.settings.kinds import Kind
 

@@ -98,8 +98,12 @@ def init(
     order = b""
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
     if from_backup or identity or any(options.values()):
+        from dwd.base.instants import interpretation, restore_point
         from dwd.node.dr.from_backup import restore_order
 
+        options["at"] = restore_point(at, SystemClock().unix_ms())
+        if note := interpretation("--at", at, options["at"]):
+            sys.stderr.write(note + "\n")
         order = restore_order(from_backup, identity, options, nodes=wait_for_nodes)
     made = initialise(
         settings,

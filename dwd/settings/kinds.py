@@ -12,12 +12,7 @@ from typing import Generic, TypeVar
 
 from dwd.base.choices import spelled_as
 from dwd.base.numbers import parse_number
-from dwd.base.quantities import (
-    in_unit,
-    parse_bytes,
-    parse_duration,
-    parse_rate,
-)
+from dwd.base.quantities import in_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_seconds
 
 T = TypeVar("T")

@@ -28,10 +28,10 @@ Texts = list[str] | None
 NameArgument = Annotated[str, typer.Argument(help="The channel's name.")]
 KindArgument = Annotated[str, typer.Argument(help="pagerduty, opsgenie, slack, teams, discord, email or webhook.")]
 SecretFileOption = Annotated[
-    str, typer.Option(help="A file with the routing key, API key, password or signing key; - is standard input.")
+    str | None, typer.Option(help="A file with the routing key, API key, password or signing key; - is standard input.")
 ]
 UrlFileOption = Annotated[
-    str, typer.Option(help="A file with the URL of Slack, Teams, Discord or a webhook; - is standard input.")
+    str | None, typer.Option(help="A file with the URL of Slack, Teams, Discord or a webhook; - is standard input.")
 ]
 EndpointOption = Annotated[
     str, typer.Option(help="The mail server: smtp:// (STARTTLS), smtps:// or smtp+plain://. Or a vendor's other host.")
@@ -48,8 +48,8 @@ PriorityOption = Annotated[Texts, typer.Option(help="OpsGenie: like warning=P2; 
 def add(
     name: NameArgument,
     kind: KindArgument,
-    secret_file: SecretFileOption = "",
-    url_file: UrlFileOption = "",
+    secret_file: SecretFileOption = None,
+    url_file: UrlFileOption = None,
     severity: SeverityOption = None,
     match: MatchOption = None,
     reports: Annotated[bool, typer.Option("--reports", help="Take reports too, such as that of SLOs.")] = False,
@@ -84,7 +84,7 @@ def add(
         request = pb.AddAlertChannelRequest(
             name=name,
             kind=kind,
-            secret=secret or None,
+            secret=secret,
             secret_url=url,
             endpoint=endpoint,
             eu=eu,

@@ -10,11 +10,9 @@ from dwctl.papers import now_unix_ms
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
-from dwd.base.instants import parse_time
-from dwd.base.quantities import (
-    parse_duration,
-)
-from dwd.base.units import counted
+from dwd.base.instants import interpretation, parse_time
+from dwd.base.quantities import parse_duration
+from dwd.base.units import counted, format_instant
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -61,6 +59,8 @@ def add(
     """Tell nobody of alerts for a time. They are still listed, and are sent if they outlast it."""
     seconds = min(parse_duration(duration), 1 << 31)
     starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
+    if note := interpretation("--from", start, format_instant(starts)):
+        output(as_json).for_question().note(note)
     with admin(context) as client:
         request = client.alerts_pb.AddSilenceRequest(
             matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance

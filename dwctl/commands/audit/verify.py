@@ -31,7 +31,9 @@ def verify(
     file: Annotated[
         Path | None, typer.Argument(help="An export or a proof; no cluster is needed. Default: the cluster's trail.")
     ] = None,
-    key: Annotated[str, typer.Option(help="The public key, or its file. A FILE is only verified with it.")] = "",
+    key: Annotated[
+        str | None, typer.Option(help="The public key, or its file. A FILE is only verified with it.")
+    ] = None,
     anchor: Annotated[
         list[str] | None, typer.Option(help="NUMBER-DIGEST of a root that must be there; repeatable.")
     ] = None,
@@ -44,6 +46,8 @@ def verify(
     """Verify hashes, chain, roots, signatures and anchors; exit 1 at the first fault, and 5 if an anchor is unread."""
     sink, anchors, period = output(as_json), _anchors(anchor or ()), filters.conditions(since, until)
     if file is None:
+        if key == "":
+            raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)
         pinned = pinned_key(key) if key else None
         with admin(context) as client:
             _verify_cluster(client, pinned, anchors, period, sink, ask_anchors=not skip_anchors)
@@ -51,7 +55,7 @@ def verify(
     if since or until or skip_anchors:
         raise InvalidArgument("dwctl.usage", "a file is verified as a whole", hint="give it only --key and --anchor")
     with closing(_read(file, sink)) as chunks:
-        summary = _checked(chunks, pinned_key(key), anchors, partial=False)
+        summary = _checked(chunks, pinned_key(key or ""), anchors, partial=False)
     sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
 
 

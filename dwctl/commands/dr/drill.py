@@ -13,15 +13,13 @@ import typer
 
 from dwctl.files import blaming
 from dwctl.invocation import Form
-from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, run_job, start_job
+from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, job_arguments, run_job, start_job
 from dwctl.output import confirm, print_exact
-from dwctl.papers import now_unix_ms
 from dwctl.plans import PLAN_SECONDS, plan_lines
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
-from dwd.base.job_arguments import normalized
 from dwd.base.quantities import parse_duration
 from dwd.base.signed_reports import FORMS, signature_of
 from dwd.base.units import DAY_SECONDS, format_duration
@@ -103,7 +101,7 @@ def run(
 ) -> None:
     """Run a drill and print its report; exit 1 unless it passes. Only --node and --region act on the real cluster."""
     arguments = _given(scenario=scenario, repo=repo, policy=policy, at=at, node=node, region=region)
-    arguments = normalized(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), now_unix_ms())
+    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
     if not dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
     if out and not wait:
@@ -148,7 +146,7 @@ def schedule(
 ) -> None:
     """Have a scenario run by the clock. The safety checks are made anew before each run."""
     arguments = _given(scenario=scenario, repo=repo, policy=policy, node=node, region=region)
-    arguments = normalized(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), now_unix_ms())
+    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
     with admin(context) as client:
         request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
         if cron != "off":

@@ -20,7 +20,7 @@ from dwctl.text import when
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.escaping import visible
 from dwd.base.ids import stamp_ms
-from dwd.base.instants import restore_point
+from dwd.base.instants import interpretation, restore_point
 from dwd.base.units import counted, format_bytes
 from dwd.dr.core.saved import Scope, VersionName
 from dwd.dr.repository.chain import read_chain
@@ -196,9 +196,10 @@ class Opened:
         if choice.backup:
             view = await reader.view(await reader.manifest(choice.backup))
         else:
-            view = await reader.view_at(
-                parse_at(restore_point(choice.at, now_unix_ms())), scope=scope if choice.bucket else None
-            )
+            point = restore_point(choice.at, now_unix_ms())
+            if note := interpretation("--at", choice.at, point):
+                self._sink.note(note)
+            view = await reader.view_at(parse_at(point), scope=scope if choice.bucket else None)
         self._sink.note(f"as of {time_of(view.stamp)}, from {view.manifest.id} of policy {view.manifest.policy}")
         return view, scope
 

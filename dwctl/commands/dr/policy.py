@@ -14,11 +14,7 @@ from dwctl.tables import Column, table
 from dwctl.text import when
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
-from dwd.base.quantities import (
-    parse_bytes,
-    parse_duration,
-    parse_rate,
-)
+from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_duration, format_instant
 
 if TYPE_CHECKING:

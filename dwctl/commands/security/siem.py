@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The sink's name.")]
 SecretFileOption = Annotated[
-    str,
+    str | None,
     typer.Option(
         help="A file with Splunk's token, Elastic's API key or password, or for syslog and cef a client's certificate "
         "and key in PEM; - is standard input."
@@ -41,7 +41,7 @@ def add(
     name: NameArgument,
     kind: Annotated[str, typer.Argument(help="splunk, elastic, syslog or cef.")],
     endpoint: Annotated[str, typer.Argument(help="https://HOST:PORT, or tls://HOST:PORT for syslog and cef.")],
-    secret_file: SecretFileOption = "",
+    secret_file: SecretFileOption = None,
     user: Annotated[str, typer.Option(help="Elastic: the secret is this user's password.")] = "",
     index: Annotated[str, typer.Option(help="Splunk's index, or Elastic's index or data stream.")] = "",
     security_only: Annotated[

@@ -20,7 +20,6 @@ from dwd.base.user_files import STANDARD_INPUT, decode, read_bytes
 
 app = typer.Typer()
 
-"""The node takes less, and says how much."""
 _PARAMETER = re.compile(r"\$?(?P<name>\w+)(?::(?P<kind>[a-z]+)(?P<listed>\[\])?)?=(?P<value>.*)", re.DOTALL)
 
 

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
-from dwd.base.job_arguments import normalized
 from dwd.base.json_form import to_json
 from dwd.base.user_files import read_keys
 from dwd.dr.core.saved_control import SavedRemote
@@ -18,12 +17,11 @@ from dwd.dr.repository.identities import Identity, read_identity
 from dwd.dr.repository.reader import Reader
 from dwd.dr.repository.repository import open_repository
 from dwd.dr.repository.targets.locations import of_this_host, open_target
-from dwd.dr.restore.core.wish import KIND, Wish, parse_wish
+from dwd.dr.restore.core.wish import Wish, parse_wish
 from dwd.dr.restore.founding import ORIGIN, Order
 from dwd.dr.restore.source import wished_view
 from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
 from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
-from dwd.runtime.clock import SystemClock
 from dwd.s3client.credentials import host_keys
 from dwd.security.remote_keys import encode_remote_keys
 
@@ -40,7 +38,7 @@ def restore_order(location: str, identity: Path | None, options: Mapping[str, st
         hint = "dwd init --from-backup LOCATION --identity FILE"
         raise InvalidArgument("restore.arguments", "a restore needs a repository and an identity for it", hint=hint)
     said = {"repo": ORIGIN, "accounts": "true", **options}
-    arguments = normalized(KIND, {name: value for name, value in said.items() if value}, SystemClock().unix_ms())
+    arguments = {name: value for name, value in said.items() if value}
     secret = asyncio.run(_secret(location, read_identity(identity), parse_wish(arguments)))
     remote = _remote() if location.startswith(_S3) else None
     location = f"{REMOTE}:{location.removeprefix(_S3)}" if remote else str(Path(location).absolute())

@@ -10,9 +10,7 @@ from decimal import Decimal
 
 from dwd.base.choices import spelled_as
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import (
-    in_unit,
-)
+from dwd.base.quantities import in_unit
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.statements import Value
 

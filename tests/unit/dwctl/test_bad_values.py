@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
+import subprocess
+import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import groupby
@@ -84,6 +87,8 @@ def test_every_row_of_the_spellings_names_a_parameter() -> None:
         ("layout auto TRUE", "automatic: true"),
         ("audit query --outcome Refused", 'outcome: "refused"'),
         ("events --since 2020-03-01", "since_unix_ms: 1583020800000"),
+        ("audit query --until 2020-03-01T00:00:00.0006", "until_unix_ms: 1583020800001"),
+        ("restore main --at 2020-03-01T00:00:00.0006 --yes", "2020-03-01T00:00:00.000Z"),
         ("restore main --at 2020-03-01 --yes", "2020-03-01T00:00:00.000Z"),
         ("failover node n1 --drain 1m30s --yes", '"90s"'),
     ],
@@ -98,3 +103,54 @@ def test_nothing_is_sent_when_a_secret_is_empty(dwctl: Any, node: Node, tmp_path
     (file := tmp_path / "secret").write_text("\r\n", "utf-16")
     ran = dwctl("alert", "channels", "add", "hook", "webhook", "--secret-file", str(file))
     assert (ran.code, node.asked, "empty" in ran.err) == (2, [], True)
+
+
+@pytest.mark.parametrize(
+    ("line", "code"),
+    [
+        ("alert channels add hook webhook --secret-file", "alert.channel"),
+        ("alert channels add hook webhook --url-file", "alert.channel"),
+        ("security siem add logs syslog tls://127.0.0.1:1 --secret-file", "siem.bad_sink"),
+        ("remote add far --endpoint https://127.0.0.1:1 --secret-file", "remote.keys"),
+        ("region join --yes --token-file", "remote.secret_file"),
+        ("audit verify --key", "audit.key"),
+        ("restore main --yes --plan", "dwctl.usage"),
+        ("layout apply --yes --plan", "dwctl.usage"),
+    ],
+)
+def test_nothing_is_sent_when_a_shell_variable_is_unset(
+    dwctl: Any, node: Node, monkeypatch: pytest.MonkeyPatch, line: str, code: str
+) -> None:
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+        monkeypatch.setenv(name, "other")
+    node.answers = defaultdict(lambda: DwError("test.stop", "the request has arrived"))
+    ran = dwctl(*line.split(), "", "--json")
+    assert code in ran.out + ran.err
+    assert not node.asked
+
+
+@pytest.mark.parametrize(
+    "line", ["restore main --yes --at", "alert silence add node=n1 --for 1h --from", "drill run restore --yes --at"]
+)
+def test_time_without_a_zone_is_explained_before_anything_is_sent(dwctl: Any, node: Node, line: str) -> None:
+    node.answers = defaultdict(lambda: DwError("test.stop", "the request has arrived"))
+    assert "is read as 2020-03-01T22:00:00.000Z" in dwctl(*line.split(), "2020-03-01 22:00").err
+    assert "is read as" not in dwctl(*line.split(), "2020-03-01T22:00+01:00").err
+
+
+@pytest.mark.parametrize("line", ["bucket rules set photos --schema", "alert channels add hook webhook --secret-file"])
+def test_file_may_be_a_pipe(dwctl: Any, node: Node, line: str) -> None:
+    node.answers = defaultdict(lambda: DwError("test.stop", "the request has arrived"))
+    reading, writing = os.pipe()
+    os.write(writing, "through a pipe\r\n".encode("utf-16"))
+    os.close(writing)
+    dwctl(*line.split(), f"/dev/fd/{reading}")
+    os.close(reading)
+    assert "through a pipe" in str(node.asked)
+
+
+@pytest.mark.slow
+def test_parsers_are_not_imported_when_a_verb_has_no_such_value() -> None:
+    script = "import sys, dwctl.main, dwctl.jobs, dwctl.cmdline.tree; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
+    assert not {"dwd.base.quantities", "dwctl.papers"} & set(loaded)

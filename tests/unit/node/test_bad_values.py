@@ -9,9 +9,11 @@ import typer
 
 from dwctl.cmdline import tree
 from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.base.errors import InvalidArgument
 from dwd.config.load import load_with_faults, sections_of
 from dwd.config.settings import Settings
 from dwd.node import cli
+from dwd.node.cli import init
 from tests.cli.bad_values import NUMBERS, TEXTS, Crashes, bad_values, stay_inside, write_files
 
 
@@ -49,3 +51,9 @@ def test_no_value_of_any_setting_ends_in_a_traceback() -> None:
             with crashes.noting(name, value):
                 setting.parse(value)
     crashes.require_none(tried_min=1000)
+
+
+def test_init_says_how_it_reads_a_time_without_a_zone(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(InvalidArgument, match="needs a repository"):
+        init(at="2020-03-01 22:00")
+    assert "is read as 2020-03-01T22:00:00.000Z" in capsys.readouterr().err

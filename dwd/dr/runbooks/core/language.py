@@ -15,9 +15,7 @@ from typing import Any
 
 from dwd.base.choices import parse_boolean, spelled_as
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import (
-    exact_seconds,
-)
+from dwd.base.quantities import exact_seconds
 from dwd.base.units import DAY_MS
 from dwd.dr.core.admin_port import Verbs
 from dwd.dr.runbooks.core.document import Node, read_document
