@@ -16,7 +16,8 @@ import pyarrow as pa
 from dwd.base.errors import DwError
 from dwd.sql.core.errors import CODES, Failure, out_of_memory, out_of_temporary_space, position
 from dwd.sql.core.statements import Limits
-from dwd.sql.worker.files.system import SCHEME
+from dwd.sql.worker.files.reader_errors import reader_error
+from dwd.sql.worker.files.system import SCHEME, URL_PREFIX
 
 ORIGIN_FRAMES = 8
 _REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL)
@@ -105,12 +106,14 @@ def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
         return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
     if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):
         return Failure.TOO_COMPLEX.error(text, hint="read(..., columns => {'name': 'JSON'}) leaves a value unparsed")
+    if of_reader := reader_error(text):
+        return of_reader
     failure = _BY_KIND.get(kind)
     if failure is Failure.INVALID_DATA and _OF_A_FILE.search(text):
         failure = Failure.INVALID_FILE
     if failure is Failure.INVALID_QUERY:
         failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
-    return None if failure is None else failure.error(_INTERNALS.sub("", text).replace(f"{SCHEME}://", "").strip())
+    return None if failure is None else failure.error(re.sub(URL_PREFIX, "", _INTERNALS.sub("", text)).strip())
 
 
 def _origin(error: Exception, kind: str) -> str:

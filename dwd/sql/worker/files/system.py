@@ -9,25 +9,34 @@ import datetime as dt
 import re
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from typing import Any, NoReturn
 
 from fsspec import AbstractFileSystem
 
 from dwd.base.errors import DwError
-from dwd.base.units import MIB
+from dwd.base.units import KIB, MIB
 from dwd.sql.core.catalogue import File
-from dwd.sql.worker.files.damage import Compression, Verifier
+from dwd.sql.core.frames import RANGE_BYTES_MAX
+from dwd.sql.worker.files.compression import CHUNK_BYTES
 
 SCHEME = "dwd"
 """DuckDB may open only paths that begin with `dwd://`."""
+URL_PREFIX = rf"{SCHEME}://(?:[0-9]+#/)?"
+"""Matches what a URL has before the bucket. The number tells two URLs of one file apart."""
 _SLASH = r"(?:[/\\]|%2f|%5c)"
 _PARENT = re.compile(rf"({_SLASH})(?:\.|%2e){{2}}(?={_SLASH}|\Z)", re.IGNORECASE)
 """DuckDB refuses every path that has the folder "..", in any of these spellings."""
 
 TAIL_BYTES_MAX = MIB
-TAILS_MAX = 16
+TAILS_MAX = 32
+RANGES_AHEAD = 2
+_ZSTD_HEADER, _ZSTD_END, _ZSTD_BLOCK_BYTES = bytes.fromhex("28b52ffd0038"), b"\x01\x00\x00", 128 * KIB
+
+Content = Callable[[], Iterator[bytes] | None]
+"""Is called whenever DuckDB opens a file. It returns the text to read, or None for the stored bytes."""
 
 
 class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
@@ -40,17 +49,16 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         super().__init__()
         self._read, self._fail = read, fail
         self._files: dict[str, File] = {}
-        self._compressions: dict[str, Compression] = {}
+        self._contents: dict[str, Content] = {}
+        self._prefetcher = ThreadPoolExecutor(2 * RANGES_AHEAD)
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
-    def add(self, file: File, compression: Compression | None) -> str:
-        """Returns the URL under which DuckDB finds the file. It keeps the folders, for they may be partitions."""
-        path, parents = _PARENT.subn(r"\1__", file.path)
-        apart = f"{len(self._files)}#/" if parents else ""  # no bucket has such a name
-        url = f"{SCHEME}://{apart}{path}"
-        self._files[url] = file
-        if compression is not None:
-            self._compressions[url] = compression
+    def add(self, file: File, content: Content) -> str:
+        """Returns a new URL for the file, because each `read(...)` may decode it in another way."""
+        url = url_of(file)
+        if url in self._files:
+            url = url.replace("://", f"://{len(self._files)}#/", 1)
+        self._files[url], self._contents[url] = file, content
         return url
 
     def glob(self, path: str, *_: Any, **__: Any) -> list[str]:
@@ -65,22 +73,32 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
     def modified(self, path: str) -> dt.datetime:
         return dt.datetime.fromtimestamp(self._files[path].modified_unix_ms / 1_000, dt.UTC)
 
-    def open(self, path: str, *_: Any, **__: Any) -> OpenFile:
-        file = self._files[path]
-        if (compression := self._compressions.get(path)) is None:
-            return OpenFile(file.size, partial(self._range, file))
-        return OpenFile(file.size, partial(self._verified_range, file, Verifier(file, compression)))
-
-    def _verified_range(self, file: File, verifier: Verifier, start: int, length: int) -> bytes:
-        skipped = max(0, start - verifier.verified)  # DuckDB seeks past the extra field of a gzip header
-        data = self._range(file, start - skipped, length + skipped)
+    def open(self, path: str, *_: Any, **__: Any) -> OpenFile | OpenStream:
+        file, content = self._files[path], self._contents[path]
         try:
-            verifier.see(start - skipped, data)
+            chunks = content()
         except DwError as error:
             self._fail(error)
-        return data[skipped:]
+        if chunks is None:
+            return OpenFile(file.size, partial(self.read_range, file))
+        return OpenStream(content, self._fail)
 
-    def _range(self, file: File, start: int, length: int) -> bytes:
+    def chunks(self, file: File) -> Iterator[bytes]:
+        """Yields the stored bytes. Past the part that a sample takes, it reads ahead."""
+        start = 0
+        while start < min(file.size, RANGE_BYTES_MAX):
+            length = min(max(start, CHUNK_BYTES), file.size - start)
+            yield from in_chunks(self.read_range(file, start, length))
+            start += length
+        ahead: deque[Future[bytes]] = deque()
+        for at in range(start, file.size, RANGE_BYTES_MAX):
+            ahead.append(self._prefetcher.submit(self._read, file.path, at, min(RANGE_BYTES_MAX, file.size - at)))
+            if len(ahead) > RANGES_AHEAD:
+                yield from in_chunks(ahead.popleft().result())
+        while ahead:
+            yield from in_chunks(ahead.popleft().result())
+
+    def read_range(self, file: File, start: int, length: int) -> bytes:
         """Keeps the ends of the latest files. DuckDB comes back there for Parquet's footer and each Bloom filter."""
         for known, tail in self._tails.copy():
             if known is file and (at := start - (file.size - len(tail))) >= 0:
@@ -122,3 +140,53 @@ class OpenFile:
 
     def close(self) -> None:
         """There is nothing to give back."""
+
+
+class OpenStream:
+    """Text whose length is not known in advance, as one zstd frame of uncompressed blocks.
+
+    DuckDB reads a plain file by ranges of its size, but a compressed one from its start until it ends.
+    Source: RFC 8878, 3.1.1.
+    """
+
+    def __init__(self, content: Content, fail: Callable[[DwError], NoReturn]) -> None:
+        self._content, self._fail = content, fail
+        self.seek(0)
+
+    def seek(self, position: int) -> int:
+        if position:
+            raise OSError("a stream can only go back to its start")
+        self._blocks, self._rest, self._position = self._frame(), b"", 0
+        return 0
+
+    def tell(self) -> int:
+        return self._position
+
+    def read(self, length: int) -> bytes:
+        try:
+            block = self._rest or next(self._blocks, b"")
+        except DwError as error:
+            self._fail(error)
+        data, self._rest = block[:length], block[length:]
+        self._position += len(data)
+        return data
+
+    def close(self) -> None:
+        self._blocks = iter(())
+
+    def _frame(self) -> Iterator[bytes]:
+        yield _ZSTD_HEADER
+        for chunk in self._content() or ():
+            for at in range(0, len(chunk), _ZSTD_BLOCK_BYTES):
+                block = memoryview(chunk)[at : at + _ZSTD_BLOCK_BYTES]
+                yield (len(block) << 3).to_bytes(3, "little") + block
+        yield _ZSTD_END
+
+
+def url_of(file: File) -> str:
+    """Returns the file's name in the column `filename`. It keeps the folders, for they may be partitions."""
+    return f"{SCHEME}://" + _PARENT.sub(r"\1__", file.path)
+
+
+def in_chunks(data: bytes) -> Iterator[bytes]:
+    return (data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES))

@@ -1,0 +1,75 @@
+"""Chooses the notation and the type of a column from a sample."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from duckdb import DuckDBPyConnection
+
+from dwd.sql.worker.files.notations import Notation
+
+_ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
+_NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][048]-)(?<![13579][26]-)02-29)")
+
+
+class Candidates:
+    """The notations that all sampled values of a column have, the preferred one first."""
+
+    def __init__(self, notations: Iterable[Notation]) -> None:
+        self._offered = self._fitting = list(notations)
+        self._evidence = {""}
+        self.empty = True
+
+    def see(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
+        if not self._fitting or not (values := {text.strip(" ") for text in set(texts)} - {""}):
+            return
+        self.empty = False
+        joined = "\n".join(values) + "\n"
+        lines = joined.encode(errors="replace")
+        if joined.count("\n") > len(values) or _ADDRESSES.fullmatch(lines) or _NO_SUCH_DAY.search(lines):
+            self._fitting = []
+        self._fitting = [one for one in self._fitting if one.fits(values, lines, connection)]
+        missing = {one.evidence for one in self._fitting} - self._evidence
+        self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
+
+    @property
+    def notations(self) -> list[Notation]:
+        return [one for one in self._fitting if self.empty or one.evidence in self._evidence]
+
+    @property
+    def decimals(self) -> set[str]:
+        """The decimal separators that the values may have. Plain integers tell nothing, and have none."""
+        found = self.notations
+        return {one.decimal for one in found} - {""} if not self.empty and found and found[0].decimal else set()
+
+    def settle_decimal(self, decimal: str) -> None:
+        self._fitting = [one for one in self._fitting if one.decimal in {"", decimal}]
+
+    def doubt(self, why: str) -> None:
+        self._fitting = [replace(one, doubt=why) for one in self._fitting]
+
+    def declared(self) -> Notation | None:
+        """Returns the notation for a declared type. What the options say holds even if the sample does not show it."""
+        best = None if self.empty else self.best()
+        if {one.decimal for one in self._offered} == {"", ","} and not (best and best.decimal):
+            return next(one for one in self._offered if one.decimal)
+        formats = tuple(form for one in self._offered if not one.pattern for form in one.formats)
+        return Notation(type="TIMESTAMP", formats=formats) if formats and (not best or best.doubt) else best
+
+    def best(self, kind: str | None = None) -> Notation | None:
+        """For a given type it needs no evidence, because other files may have shown it."""
+        first = next((one for one in (self._fitting if kind else self.notations) if kind in {None, one.type}), None)
+        # Dates with dots begin with the day wherever they are usual.
+        day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
+        if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):
+            return replace(first, doubt="may begin with the day or with the month")
+        return first
+
+
+def common_type(columns: Iterable[Candidates]) -> str:
+    """Returns the preferred type that fits a column in each group of files."""
+    filled = [column for column in columns if not column.empty]
+    shown = (one.type for column in filled for one in column.notations)
+    return next((kind for kind in shown if all(column.best(kind) for column in filled)), "VARCHAR")
