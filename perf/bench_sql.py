@@ -1,11 +1,14 @@
-"""How fast SQL is over Parquet in dwd, how soon a query starts, and what a heavy one costs storage clients.
+"""How fast SQL is over files in dwd, how soon a query starts, and what a heavy one costs storage clients.
 
-    python -m perf.bench_sql [--mib 1024] [--httpfs PYTHON] [--rows 1_000_000]
+    python -m perf.bench_sql [--only csv] [--mib 1024] [--against TREE] [--httpfs PYTHON] [--rows 1_000_000]
 
 One question, a filter and a sum, goes in turn to dwd's REST door, to DuckDB on the same files on the local disk, and to
 DuckDB over S3 against the same cluster. All three have the same threads, find the files in the page cache, and must
 give the same answer. DuckDB's own start is not counted, and that of dwd's worker is. A first run of dwd finds nothing
 in the node's cache of ranges, and a repeated one does.
+
+The part on CSV asks two questions of one clean file, without the cache of ranges. `--against TREE` asks them of Parquet
+too, in turn of this tree and of another, and leaves out the other figures.
 
 S3 needs DuckDB's extension httpfs, which PyPI's duckdb lacks. `--httpfs` names a Python that has it, such as that of
 `micromamba create -p DIR -c conda-forge python-duckdb duckdb-extension-httpfs`.
@@ -24,7 +27,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
@@ -41,6 +44,8 @@ FOOTER = "SELECT count(*) FROM read('lake/orders/part-000.parquet')"
 FIRST, AGAIN, DISK, S3 = "dwd, first run", "dwd, repeated", "DuckDB on disk", "DuckDB on S3"
 AIMS = {DISK: 0.7, S3: 1.5}
 """How many times as fast as each yardstick dwd should be."""
+TIMES_MAX = {"parquet": 1.0, "csv": 1.5}
+"""How many times as long as in the other tree a question may take."""
 START_MS_MAX, P99_TIMES_MAX = 50, 1.5
 STARTS, BETWEEN_QUERIES_SECONDS = 11, 0.2
 """In the pause the node makes its next worker ready, as it does between the queries of a person."""
@@ -80,9 +85,10 @@ class Bench:
             sys.exit(f"the query failed: {answer}\n{self._cluster.complaints()}")
         return answer
 
-    def in_dwd(self, *, pause: bool = True) -> Run:
+    def in_dwd(self, text: str = orders.IN_DWD, *, pause: bool = True) -> Run:
+        parameters = {"files": f"{BUCKET}/orders/*", **(orders.PARAMETERS if text == orders.IN_DWD else {})}
         cpu, began = self._cpu_seconds(), time.perf_counter()
-        answer = self.ask(orders.IN_DWD, {"files": PATTERN, **orders.PARAMETERS})
+        answer = self.ask(text, parameters)
         seconds, self.scanned_bytes = time.perf_counter() - began, int(answer["summary"]["scanned_bytes"])
         time.sleep(BETWEEN_QUERIES_SECONDS if pause else 0)  # a worker's time is counted once it has ended
         return Run(rows=answer["rows"], seconds=seconds, cpu=self._cpu_seconds() - cpu)
@@ -122,7 +128,7 @@ class Bench:
             sys.exit(f"a client failed: {done.errors[0]}")
         return percentiles_ms(done.latencies)[2]
 
-    def worker_peak_mib(self) -> float:
+    def worker_peak_mib(self, text: str = orders.IN_DWD) -> float:
         """Returns the most that a process below the first daemon held during one query, libraries included."""
         peaks = [0.0]
 
@@ -133,7 +139,7 @@ class Bench:
             time.sleep(MEMORY_LOOK_SECONDS)
 
         with meanwhile(look):
-            self.in_dwd()
+            self.in_dwd(text)
         return max(peaks)
 
     def _cpu_seconds(self) -> float:
@@ -218,9 +224,39 @@ def measure(folder: Path, options: argparse.Namespace) -> Iterator[str]:
         cluster.down()
 
 
+def measure_format(folder: Path, form: str, options: argparse.Namespace) -> Iterator[str]:
+    (files := folder / "orders").mkdir()
+    written = (orders.write_csv if form == "csv" else orders.write)(files, options.mib * MIB)
+    yield f"{sum(file.stat().st_size for file in written) / MIB:,.0f} MiB of {form}, {options.nodes} nodes; medians"
+    trees = {"this tree": None} | ({"other tree": options.against.resolve()} if options.against else {})
+    with ExitStack() as ending:
+        benches = {}
+        for number, (name, root) in enumerate(trees.items()):
+            cluster = Cluster.up(folder / f"dwd{number}", nodes=options.nodes, profile="auto", root=root)
+            ending.callback(cluster.down)
+            benches[name] = Bench(cluster, files)
+            dwctl(cluster.folder, "settings", "set", "sql.cache=0", "sql.timeout=10m", "--yes")
+        os.sync()
+        for question, text in orders.QUESTIONS.items():
+            peaks = [bench.worker_peak_mib(text) for bench in benches.values()]
+            rounds = [[bench.in_dwd(text) for bench in benches.values()] for _ in range(options.rounds)]
+            if any(run.rows != rounds[0][0].rows for runs in rounds for run in runs):
+                sys.exit(f"the answers differ: {rounds}")
+            yield f"{question:<22}{'seconds':>8}{'processor':>11}  peak of the worker in MiB"
+            for name, peak, runs in zip(benches, peaks, zip(*rounds, strict=True), strict=True):
+                memory = judged(peak, most=Limits().memory_bytes / MIB, digits=0)
+                seconds, cpu = median(run.seconds for run in runs), median(run.cpu for run in runs)
+                yield f"  {name:<20}{seconds:8.3f}{cpu:11.2f}  {memory}"
+            if options.against:
+                times = median(ours.seconds / theirs.seconds for ours, theirs in rounds)
+                yield f"  this tree takes {judged(times, most=TIMES_MAX[form])} times as long"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--mib", type=int, default=1024, help="of Parquet")
+    parser.add_argument("--mib", type=int, default=1024, help="of each format")
+    parser.add_argument("--only", choices=TIMES_MAX, help="measure only this format")
+    parser.add_argument("--against", type=Path, metavar="TREE", help="another tree of this project to compare with")
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2.0, help="of the clients' load in one round")
@@ -229,10 +265,12 @@ def main() -> None:
     options = parser.parse_args()
     print(f"load average at the start: {os.getloadavg()[0]:.2f}")
     missed = False
-    with tempfile.TemporaryDirectory(prefix="dwd-sql-") as scratch:
-        for line in measure(Path(scratch), options):
-            print(line, flush=True)
-            missed |= ")!" in line
+    for form in [options.only] if options.only else TIMES_MAX:
+        with tempfile.TemporaryDirectory(prefix="dwd-sql-") as scratch:
+            folder, in_full = Path(scratch), form == "parquet" and not options.against
+            for line in measure(folder, options) if in_full else measure_format(folder, form, options):
+                print(line, flush=True)
+                missed |= ")!" in line
     if options.rows:
         missed |= objects.main(["--rows", str(options.rows)]) != 0
     sys.exit(1 if missed else 0)

@@ -1,4 +1,4 @@
-"""A table of orders as Parquet files, and the question that the benchmark asks of it.
+"""A table of orders as Parquet or CSV, and the question that the benchmark asks of it.
 
 The table has the usual mix of columns, and DuckDB's defaults for compression and row groups. The filter is on columns
 without order, so no row group can be skipped.
@@ -11,6 +11,13 @@ from pathlib import Path
 import duckdb
 
 FILE_ROWS = 1_500_000
+CSV_ROW_BYTES = 86
+QUESTIONS = {
+    "filter and sum": "SELECT count(*), sum((quantity * price * 100)::BIGINT) FROM read($files) "
+    "WHERE country = 'DE' AND discount < 20",
+    "every column": "SELECT max(COLUMNS(*)) FROM read($files)",
+}
+"""Their answers are exact in CSV too, where a price is a DOUBLE."""
 _SUM = "SELECT count(*), sum(quantity * price)::VARCHAR "
 _FILTER = " WHERE country = $country AND discount < $most"
 IN_DWD = _SUM + "FROM read($files)" + _FILTER
@@ -41,3 +48,11 @@ def write(folder: Path, size: int) -> list[Path]:
             files.append(folder / f"part-{len(files):03}.parquet")
             connection.sql(_ORDERS, params={"first": first, "end": first + FILE_ROWS}).write_parquet(str(files[-1]))
     return files
+
+
+def write_csv(folder: Path, size: int) -> list[Path]:
+    """Writes one file of about `size` bytes."""
+    file = folder / "part-000.csv"
+    with duckdb.connect() as connection:
+        connection.sql(_ORDERS, params={"first": 0, "end": size // CSV_ROW_BYTES}).write_csv(str(file))
+    return [file]
