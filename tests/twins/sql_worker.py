@@ -34,7 +34,7 @@ class MemoryFiles:
         self.reads: list[tuple[str, int, int]] = []
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        paths = sorted(fnmatch.filter(self.files, pattern))
+        paths = sorted(fnmatch.filter(self.files, pattern.removeprefix("s3://")))
         if not paths:
             raise NotFound("sql.no_such_file", f"no object matches {pattern}")
         return tuple(File(path=path, size=len(self.files[path]), modified_unix_ms=0) for path in paths)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.sql.core.answers import Column
 
@@ -55,3 +55,5 @@ class File:
     """"BUCKET/KEY"."""
     size: int
     modified_unix_ms: int
+    table: str = field(default="", compare=False)
+    """Describes the Delta Lake, Iceberg or Hudi table in which a wildcard found the file."""

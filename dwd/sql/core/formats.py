@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+SCHEMES = ("dwd://", "s3://")
+"""A pattern may begin with one of these. Both mean this cluster."""
+
 
 class Format(StrEnum):
     PARQUET = "parquet"

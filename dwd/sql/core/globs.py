@@ -3,6 +3,9 @@
 `*` stands for any characters but a slash, `?` for one of them, and `[a-c]` or `[!a-c]` for one of a set. `**` between
 slashes stands for any number of folders. `[*]` is a star itself.
 
+Wildcards skip the files and folders that Spark and Hive hide. A part of the pattern that is written like a hidden name,
+such as `_temporary` or `_*`, matches them.
+
 Invariant: matching takes time in proportion to the key, whatever the pattern is.
 """
 
@@ -14,11 +17,14 @@ from dataclasses import dataclass
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.sql.core.errors import Failure
+from dwd.sql.core.formats import SCHEMES
 from dwd.validation.patterns import Pattern
 
-SCHEMES = ("dwd://", "s3://")
 _TOKEN = re.compile(r"(?P<folders>(?<![^/])\*\*(?:/|\Z))|(?P<any>\*+)|(?P<one>\?)|\[(?P<set>!?+.[^]]*)]|.", re.DOTALL)
 _RANGE = re.compile(r"(.)(?:-(.))?", re.DOTALL)
+_HIDDEN = re.compile(r"(?<![^/])(?:\.[^/]*+|_[^/=]*+|[^/]*(?:\._COPYING_|_\$folder\$))(?![^/])")
+"""Finds the hidden names in a path. A folder such as `_day=1` is a partition."""
+_BRACKET = re.compile(r"(\[[*?\[]])|\[")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,10 +38,22 @@ class Glob:
     """What follows the prefix in a key that matches. Without it, the prefix is the one key."""
     deep: bool = False
     """A slash may follow the prefix."""
+    named: Pattern | None = None
+    """The hidden names that the pattern asks for."""
 
     def matches(self, key: str) -> bool:
         """Returns whether a key that begins with the prefix is one of the files. The marker of a folder is none."""
         return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
+
+    def hides(self, key: str) -> bool:
+        """Returns whether a matching key has a hidden name that only a wildcard stands for."""
+        names = _HIDDEN.findall(key, self.prefix.rfind("/") + 1)
+        return any(self.named is None or not self.named.matches(name) for name in names)
+
+
+def with_literal_brackets(pattern: str) -> str:
+    """Returns the pattern that takes the brackets of this one for characters of the key, as in `report[1].csv`."""
+    return _BRACKET.sub(lambda found: found[1] or "[[]", pattern)
 
 
 def parse_glob(pattern: str) -> Glob:
@@ -57,12 +75,15 @@ def parse_glob(pattern: str) -> Glob:
     prefix, wild = "".join(_character(token) or "" for token in tokens[:plain]), tokens[plain:]
     if not wild:
         return Glob(bucket=bucket, prefix=prefix)
+    folder_end = keys.rfind("/", 0, wild[0].start()) + 1
     try:
         rest = Pattern("(?s)" + "".join(map(_expression, wild)))
+        hidden = ["".join(map(_expression, _TOKEN.finditer(name))) for name in _HIDDEN.findall(keys, folder_end)]
+        named = Pattern("(?s)" + "|".join(hidden)) if hidden else None
     except InvalidArgument:
         raise _invalid(pattern, "it has too many wildcards, or a range that runs backwards") from None
     deep = any(token["folders"] or "/" in token[0] for token in wild)
-    return Glob(bucket=bucket, prefix=prefix, rest=rest, deep=deep)
+    return Glob(bucket=bucket, prefix=prefix, rest=rest, deep=deep, named=named)
 
 
 def _character(token: re.Match[str]) -> str | None:

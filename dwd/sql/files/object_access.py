@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
@@ -12,6 +12,7 @@ from dwd.access.actions import Action
 from dwd.access.token_scopes import Need
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied
+from dwd.base.limits import KEY_BYTES_MAX
 from dwd.doors.request import Effect, Request
 from dwd.doors.seam import Seam
 from dwd.objects.ports import STEP_SECONDS, ObjectReader, Objects
@@ -21,6 +22,7 @@ from dwd.sql.core.globs import Glob
 from dwd.sql.ports import Asker
 
 LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
+_CLUSTER = Caller(user="", access_key="", admin=True)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +47,19 @@ class ObjectAccess:
         await self.seam.admit(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
         caller = caller_of(asker, self.clock, listing_parameters(glob))
         await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._deadline())
+
+    async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
+        """Returns the first key below each prefix that has one.
+
+        Hazard: it lists with the cluster's rights, and leaves no record. The keys must not reach a caller.
+        """
+        found: list[str] = []
+        for prefix in prefixes:
+            if len(prefix.encode()) <= KEY_BYTES_MAX:
+                wanted = ListRequest(bucket=bucket, prefix=prefix, limit=1)
+                page = await self.objects.list(_CLUSTER, wanted, deadline=self._deadline())
+                found += [info.key for info in page.objects]
+        return found
 
     async def open(self, asker: Asker, bucket: str, key: str) -> ObjectReader:
         """Returns the reader once the record of the access is as durable as the bucket demands."""

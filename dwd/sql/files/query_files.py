@@ -11,9 +11,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from contextlib import aclosing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from dwd.base.errors import Corrupt, DwError, NotFound, PermissionDenied, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.work import Work
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import ObjectReader
@@ -22,7 +22,9 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.turns import in_turns
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
-from dwd.sql.core.globs import Glob, parse_glob
+from dwd.sql.core.formats import Format, format_of
+from dwd.sql.core.globs import Glob, parse_glob, with_literal_brackets
+from dwd.sql.core.table_logs import TableLogs
 from dwd.sql.files.object_access import ObjectAccess
 from dwd.sql.files.recent import RecentRanges
 from dwd.sql.files.yielding import Yielding
@@ -38,6 +40,7 @@ MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
 """What a key costs beside the work of its pattern, in the steps of `Pattern`."""
 _FOLDER_HINT = "for the files of a folder, write read('bucket/folder/**')"
+_HIDDEN_HINT = "wildcards skip names that begin with _ or a dot; write that character, as in 'bucket/folder/_*'"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -53,6 +56,38 @@ class _Pinned:
         return (self.file, self.etag) == (_file_of(info), info.etag)
 
 
+@dataclass(slots=True)
+class _Matches:
+    """The objects of a listing that match its pattern."""
+
+    files: list[ObjectInfo] = field(default_factory=list)
+    empty: list[ObjectInfo] = field(default_factory=list)
+    """The first object of zero bytes."""
+    hidden: bool = False
+    """Some were skipped because their names are hidden."""
+
+    def adding(self, glob: Glob, listed: Iterable[ObjectInfo], logs: TableLogs) -> Work[None]:
+        steps = 0
+        for info in listed:
+            logs.see(info.key)
+            if glob.matches(info.key):
+                self._add(info, hidden=glob.hides(info.key))
+            steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
+            if steps >= MATCH_STEPS_A_PIECE:
+                steps = 0
+                yield
+
+    def _add(self, info: ObjectInfo, *, hidden: bool) -> None:
+        if hidden:
+            self.hidden = True
+        elif not info.size:
+            self.empty = self.empty or [info]
+        elif len(self.files) < FILES_MAX:
+            self.files.append(info)
+        else:
+            raise _too_many()
+
+
 class QueryFiles:
     """Implements `dwd.sql.ports.Files`. Its methods also raise what `ObjectAccess` raises."""
 
@@ -63,22 +98,27 @@ class QueryFiles:
         self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
         """Each reader with the time at which it was judged, the oldest first."""
         self._listed = 0
+        self._logs: dict[str, TableLogs] = {}
 
     async def find(self, pattern: str) -> tuple[File, ...]:
         """Raises sql.invalid_read, sql.no_files, sql.too_many_files."""
         glob = parse_glob(pattern)
+        await self._refuse_ambiguous_brackets(pattern)
         if glob.rest is None:
             return (await self._find_one(glob.bucket, glob.prefix),)
-        found: list[File] = []
-        async with self._access.listing(self._asker, glob) as pages, aclosing(pages):
-            async for page in pages:
-                self._listed += len(page.objects) + len(page.prefixes)
-                if self._listed > LISTED_MAX:
-                    raise Failure.TOO_MANY_FILES.error(f"the patterns go through more than {LISTED_MAX:,} keys")
-                found += await in_turns(self._matching(glob, page.objects))
+        matches = await self._list(glob)
+        # Spark and Hive leave objects of zero bytes for empty partitions.
+        found = matches.files or matches.empty
         if not found:
-            raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}")
-        return tuple(found)
+            hint = _HIDDEN_HINT if matches.hidden else ""
+            raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}", hint=hint)
+        logs = self._logs[glob.bucket]
+        if any(format_of(info.key) in (Format.PARQUET, None) for info in found):
+            prefixes = logs.to_search(glob.prefix)
+            self._count_listed(len(prefixes))
+            for key in await self._access.first_keys(glob.bucket, prefixes):
+                logs.see(key)
+        return tuple(await in_turns(self._pinning(found, logs)))
 
     async def read(self, path: str, offset: int, length: int) -> bytes:
         """The range ends where the file does. Raises sql.file_changed."""
@@ -119,26 +159,52 @@ class QueryFiles:
                 reader = await self._access.open(self._asker, bucket, key)
             except NotFound as error:
                 raise NotFound(error.code, error.message, hint=error.hint or _FOLDER_HINT) from None
+            if key.endswith("/") and not reader.info.size:
+                raise Failure.INVALID_READ.error(f"{bucket}/{key} is a folder", hint=_FOLDER_HINT)
             pinned = self._pin(reader.info)
             self._keep(pinned, reader, judged_at)
         return pinned.file
 
-    def _matching(self, glob: Glob, listed: Iterable[ObjectInfo]) -> Work[list[File]]:
-        found, steps = [], 0
-        for info in listed:
-            if glob.matches(info.key):
-                found.append(self._pin(info).file)
-            steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
-            if steps >= MATCH_STEPS_A_PIECE:
-                steps = 0
+    async def _refuse_ambiguous_brackets(self, pattern: str) -> None:
+        """`report[1].csv` stands for `report1.csv`. That is hardly meant if an object has the first name."""
+        if (literal := with_literal_brackets(pattern)) == pattern:
+            return
+        listed = self._listed
+        try:
+            path = (await self.find(literal))[0].path
+        except (InvalidArgument, NotFound, PermissionDenied):
+            self._listed = listed
+            return
+        message = f"the brackets in {pattern[:100]!r} are a wildcard, but {path} has them in its key"
+        hint = f"write {literal!r} for that key; for the wildcard, repeat a character in it, as in [11]"
+        raise Failure.INVALID_READ.error(message, hint=hint)
+
+    async def _list(self, glob: Glob) -> _Matches:
+        matches, logs = _Matches(), self._logs.setdefault(glob.bucket, TableLogs(glob.bucket))
+        async with self._access.listing(self._asker, glob) as pages, aclosing(pages):
+            async for page in pages:
+                self._count_listed(len(page.objects) + len(page.prefixes))
+                await in_turns(matches.adding(glob, page.objects, logs))
+        return matches
+
+    def _count_listed(self, keys: int) -> None:
+        self._listed += keys
+        if self._listed > LISTED_MAX:
+            raise Failure.TOO_MANY_FILES.error(f"the patterns go through more than {LISTED_MAX:,} keys")
+
+    def _pinning(self, found: Iterable[ObjectInfo], logs: TableLogs) -> Work[list[File]]:
+        files = []
+        for info in found:
+            files.append(replace(self._pin(info).file, table=logs.table_of(info.key)))
+            if len(files) % (MATCH_STEPS_A_PIECE // _KEY_STEPS) == 0:
                 yield
-        return found
+        return files
 
     def _pin(self, info: ObjectInfo) -> _Pinned:
         """A file that two patterns find stays what it was for the first."""
         file = _file_of(info)
         if file.path not in self._pinned and len(self._pinned) >= FILES_MAX:
-            raise Failure.TOO_MANY_FILES.error(f"a query reads at most {FILES_MAX:,} files")
+            raise _too_many()
         return self._pinned.setdefault(file.path, _Pinned(file=file, etag=info.etag))
 
     async def _reader(self, pinned: _Pinned) -> ObjectReader:
@@ -171,3 +237,7 @@ def _file_of(info: ObjectInfo) -> File:
 
 def _changed(file: File, how: str) -> DwError:
     return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query read it")
+
+
+def _too_many() -> DwError:
+    return Failure.TOO_MANY_FILES.error(f"a query reads at most {FILES_MAX:,} files")

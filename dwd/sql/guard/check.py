@@ -17,7 +17,7 @@ from dwd.sql.guard.edits import Edit, edited, origin
 from dwd.sql.guard.kinds import TABLE_NAMES, one_query
 from dwd.sql.guard.names import SCHEMA, Names, Path
 from dwd.sql.guard.parameters import numbering, ordered, values_of
-from dwd.sql.guard.reads import READS_MAX, read_of, replacement
+from dwd.sql.guard.reads import READS_MAX, read_of, replacement, url_reads
 from dwd.sql.guard.spaces import plain_gaps
 from dwd.sql.guard.tokens import Token, fold
 from dwd.sql.guard.tree import parse
@@ -42,7 +42,7 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         values[TABLE_NAMES] = tuple(sorted(source.name for source in catalogue.sources))
     # DuckDB's tree holds some parts of a text twice, such as the operand of CASE.
     distinct = {call.get("query_location", 0): call for call in names.reads}
-    if len(distinct) > READS_MAX:
+    if len(distinct) + len(names.urls) > READS_MAX:
         hint = "one call takes a list of patterns"
         raise Failure.TOO_COMPLEX.error(f"the query calls read() more than {READS_MAX} times", hint=hint)
     calls = {at(offset): call for offset, call in distinct.items()}
@@ -51,6 +51,9 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         for number, position in enumerate(sorted(calls), 1)
     }
     cuts = [replacement(calls[position], read, query.tokens) for position, read in reads.items()]
+    for read, cut in url_reads(names.urls, query.tokens, at):
+        reads[read.position] = read
+        cuts.append(cut)
     cuts += _requalifying(query.tokens, names.qualified)
     checked = Checked(
         text=text,
@@ -64,7 +67,7 @@ def check(statement: Statement, catalogue: Catalogue, vocabulary: Vocabulary = _
         relations=frozenset(names.relations),
         edits=tuple(edits),
     )
-    if not cuts:
+    if not cuts and not names.urls:
         return checked
     kept = [edit for edit in edits if not any(cut.start <= edit.start < cut.end for cut in cuts)]
     final = tuple(sorted([*kept, *cuts]))
@@ -96,7 +99,7 @@ def _confirmed(checked: Checked, vocabulary: Vocabulary) -> Checked:
     stand_ins = tuple(View(name=read.name, pattern="", format="") for read in checked.reads)
     catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *stand_ins))
     names = Names(parse(checked.text, checked.position), catalogue, vocabulary, checked.position)
-    if names.reads or names.qualified or not all(read.name in names.sources for read in checked.reads):
+    if names.reads or names.urls or names.qualified or not all(read.name in names.sources for read in checked.reads):
         hint = "give the tables and WITH queries plain names"
         raise Failure.NOT_SUPPORTED.error("the query names its tables in a way that is not supported", hint=hint)
     needed = {fold(use["identifier"]) for use in names.parameters}

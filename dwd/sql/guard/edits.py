@@ -1,6 +1,6 @@
 """Changes of the caller's text by position, and the way back from the changed text to theirs.
 
-Invariants: the text of an edit is made of constants and of names that the guard has made. It never holds a value.
+Invariants: the text of an edit is made of constants and of names that the guard has quoted. It never holds a value.
 """
 
 from __future__ import annotations

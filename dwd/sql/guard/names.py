@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from dwd.base.errors import DwError
 from dwd.sql.core.catalogue import Catalogue, Table, View
 from dwd.sql.core.errors import Failure
+from dwd.sql.core.formats import SCHEMES
 from dwd.sql.guard.checked import Node, Vocabulary
 from dwd.sql.guard.functions import TABLE_FUNCTIONS, instead_of_table_function, refusal_of_scalar
 from dwd.sql.guard.tokens import fold
@@ -40,6 +41,8 @@ class Names:
         self.qualified: set[Path] = set()
         """The tables and views that are written with a qualifier of the dialect."""
         self.reads: list[Node] = []
+        self.urls: list[Node] = []
+        """The tables that are written as 's3://bucket/key'."""
         self.parameters: list[Node] = []
         waiting: list[tuple[str, Node, frozenset[Path]]] = [("", tree, frozenset())]
         while waiting:
@@ -95,6 +98,8 @@ class Names:
                 node["resolved"] = source.name
         elif path in self._vocabulary.relations:
             self.relations.add(path)
+        elif not qualifier and node.get("table_name", "").startswith(SCHEMES):
+            self.urls.append(node)
         else:
             raise self._unknown(node, visible)
 
@@ -103,7 +108,7 @@ class Names:
         written = ".".join(node.get("qualified_name", {}).get("path", ()))[:200]
         close = difflib.get_close_matches(name, [*self._known, *(path[-1] for path in visible)], n=1)
         if "/" in name or name.endswith((".parquet", ".csv", ".json", ".gz")):
-            hint = "read('bucket/prefix/*.parquet') reads files from buckets"
+            hint = "'s3://bucket/key.csv' and read('bucket/prefix/*.parquet') read files from buckets"
         else:
             hint = f"did you mean {close[0]}?" if close else ""
         return Failure.NO_SUCH_TABLE.error(f"there is no table {written!r}", hint=hint, position=self._position(node))

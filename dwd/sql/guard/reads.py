@@ -1,10 +1,12 @@
-"""Takes the calls of `read(...)` out of a query. Their patterns and options go to the binder as values."""
+"""Takes calls of `read(...)` and URLs out of a query. Their patterns and options go to the binder as values."""
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
+from itertools import pairwise
 
 from dwd.base.sql_text import identifier
 from dwd.sql.core.errors import Failure
@@ -15,6 +17,9 @@ from dwd.sql.guard.tokens import Token, fold
 
 READS_MAX = 64
 PATTERNS_MAX = 1000
+_BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
+"""DuckDB's tree has no position for a table that follows one of these words, and it can have no alias."""
+_STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
 
 
 def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
@@ -56,6 +61,30 @@ def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
                 alias = " " if call.get("alias") else " AS read "
                 return Edit(start, found[index + 1].end, f" {identifier(read.name)}{alias}")
     raise Failure.INVALID_READ.error("read() cannot stand here", position=read.position)
+
+
+def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]) -> list[tuple[Read, Edit]]:
+    """Returns a read for each table that is written as a URL, with the edit that puts its view in that place."""
+    places: dict[Token, tuple[str, str]] = {}
+    for table in tables:
+        url = table["table_name"]
+        spellings = {quote + url.replace(quote, quote * 2) + quote for quote in "'\""}
+        if "at_clause" in table:
+            raise Failure.NOT_SUPPORTED.error("files cannot be read AT a version or a time")
+        if "query_location" in table:
+            start = at(table["query_location"]) - 1
+            written = [one for one in found if one.start >= start and one.text in spellings][:1]
+            stem = _STEM.search(url)  # DuckDB names such a table after its file
+            alias = "" if table.get("alias") else f"AS {identifier(stem[1] if stem else 'read')} "
+        else:
+            pairs, alias = pairwise(found), ""
+            written = [one for before, one in pairs if one.text in spellings and before.word in _BEFORE_A_BARE_TABLE]
+        places |= dict.fromkeys(written, (url, alias))
+    reads = []
+    for number, (token, (url, alias)) in enumerate(places.items(), 1):
+        read = Read(name=f"url#{number}", patterns=(url,), options={}, position=token.start + 1)
+        reads.append((read, Edit(token.start, token.end, f" {identifier(read.name)} {alias}")))
+    return reads
 
 
 def _named(argument: Node) -> tuple[str, Node]:

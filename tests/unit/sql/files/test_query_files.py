@@ -163,10 +163,10 @@ async def test_file_is_the_old_one_or_an_error_when_it_changes(lake: Lake) -> No
 async def test_query_is_bounded_in_files_keys_and_open_readers(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
     for key in ("a1", "a2", "a3", "deep/1", "deep/2", "deep/3"):
         await lake.put(key)
-    for name, most in {"FILES_MAX": 3, "LISTED_MAX": 5, "OPEN_MAX": 2}.items():
+    for name, most in {"FILES_MAX": 3, "LISTED_MAX": 8, "OPEN_MAX": 2}.items():
         monkeypatch.setattr(query_files, name, most)
     files = lake.files()
-    for one in (await files.find("bkt/*")) * 2:  # the folder counts as one key
+    for one in (await files.find("bkt/*")) * 2:  # the folder counts as one key, and so does each kind of log
         assert await files.read(one.path, 0, 1) == b"x"
     assert (len(files._open), len(lake.told)) == (2, 4)
     with pytest.raises(InvalidArgument, match="at most 3 files"):

@@ -1,0 +1,50 @@
+"""Recognises Delta Lake, Iceberg and Hudi tables by the keys of their logs.
+
+Such a table keeps the files of deleted and updated rows until it is cleaned up. Only its log says which are current.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+LOG_PREFIXES = {"_delta_log/": "Delta Lake", "metadata/snap-": "Iceberg", ".hoodie/": "Hudi"}
+"""How the keys of a log begin, below the folder of its table."""
+DEPTH_MAX = 16
+"""How many folders above a pattern's prefix may be that of a table."""
+
+
+class TableLogs:
+    """The tables that the keys of one bucket have shown so far."""
+
+    def __init__(self, bucket: str) -> None:
+        self._bucket = bucket
+        self._tables: dict[str, str] = {}
+        """The log's prefix, by the table's folder."""
+        self._searched: set[str] = set()
+
+    def see(self, key: str) -> None:
+        for log, kind in LOG_PREFIXES.items():
+            at = f"/{key}".find(f"/{log}")
+            if at >= 0 and (kind != "Iceberg" or key.endswith(".avro")):
+                self._tables[key[:at]] = log
+
+    def to_search(self, prefix: str) -> list[str]:
+        """Returns the prefixes of logs that a listing of this prefix would not show. It returns each one once."""
+        folders = [one for one in list(_folders(prefix))[:DEPTH_MAX] if one not in self._searched]
+        self._searched.update(folders)
+        return [folder + log for folder in folders for log in LOG_PREFIXES]
+
+    def table_of(self, key: str) -> str:
+        """Describes the table that a data file belongs to. Returns nothing for other keys, and for the log's own."""
+        for folder in _folders(key) if self._tables else ():
+            if (log := self._tables.get(folder)) and not key.startswith(folder + log):
+                return f"the {LOG_PREFIXES[log]} table {self._bucket}/{folder}"
+        return ""
+
+
+def _folders(key: str) -> Iterator[str]:
+    """Yields the folders of a key, from the nearest to the top of the bucket."""
+    end = len(key)
+    while (end := key.rfind("/", 0, end)) >= 0:
+        yield key[: end + 1]
+    yield ""
