@@ -52,6 +52,23 @@ def test_view_of_partitions_is_read_and_each_file_is_recorded_once(cluster: Clus
     until("the node that is asked has the records", lambda: told() == [("sql:ListFiles", "t/"), *read])
 
 
+def test_view_reads_with_its_options_and_a_delta_table_is_refused(cluster: Cluster) -> None:
+    name, keys = "sql-options", cluster.document["s3"]
+    s3 = client_at(keys, keys["endpoint"])
+    with bucket(cluster, name):
+        s3.put_object(Bucket=name, Key="t/part.parquet", Body=parquet())
+        s3.put_object(Bucket=name, Key="t/_delta_log/0.json", Body=b"{}")
+        create = ("sql", "table", "create", "raw", f"{name}/t/*.parquet")
+        assert "Delta Lake table" in cluster.dwctl(*create).json["error"]["message"]
+        made = cluster.dwctl(*create, "--option", "ignore_table_log=true").good().json
+        try:
+            assert made["options"] == {"ignore_table_log": "true"}
+            catch_up(cluster)
+            assert rows(cluster, "select count(*) from raw") == [[ROWS]]
+        finally:
+            cluster.dwctl("sql", "table", "drop", "raw", "--yes").good()
+
+
 @pytest.mark.campaign
 def test_roles_scopes_and_hipaa_hold_for_files_and_views(make_cluster: Any, tmp_path: Path) -> None:
     cluster: Cluster = make_cluster(1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,6 +11,7 @@ from dwctl.output import confirm
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwctl.text import when
+from dwd.base.errors import Conflict, InvalidArgument
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_views_pb2
@@ -23,17 +25,24 @@ def create(
     name: NameArgument,
     pattern: Annotated[str, typer.Argument(help="Its files, like 'BUCKET/PREFIX/*.parquet'; ** reaches into folders.")],
     form: Annotated[str, typer.Option("--format", help="parquet, csv or json; default: as the pattern ends.")] = "",
+    option: Annotated[
+        list[str] | None, typer.Option(help="An option of read(), like 'delim=;'. Repeat it for more.")
+    ] = None,
     comment: Annotated[str, typer.Option(help="What it is about, for those who browse the tables.")] = "",
     replace: Annotated[bool, typer.Option("--replace", help="Take the place of the view of this name.")] = False,
     context: ContextOption = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Give files a name for queries. That grants nothing: each caller reads them with their own rights."""
+    options = _options(option or [])
     with admin(context) as client:
         request = client.sql_views_pb.CreateViewRequest(
-            name=name, pattern=pattern, format=form, comment=comment, replace=replace
+            name=name, pattern=pattern, format=form, options=options, comment=comment, replace=replace
         )
         made = client.change(client.sql_views.CreateView, request)
+    if options and not made.options:
+        hint = "finish the upgrade to 1.2, then repeat this with --replace"
+        raise Conflict("meta.version_needed", f"the node created the view {made.name} without its options", hint=hint)
     said = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
     output(as_json).value(as_document(made), said)
 
@@ -72,7 +81,20 @@ def drop(name: NameArgument, yes: YesFlag = False, context: ContextOption = None
     output(as_json).value({"dropped": name}, f"dropped view {name}")
 
 
+def _options(typed: list[str]) -> dict[str, str]:
+    """Also takes `name => value`, which is how errors of queries write an option."""
+    options: dict[str, str] = {}
+    for text in typed:
+        found = re.fullmatch(r"(\w+)(?: *=> *(?=.)|=)(.*)", text, re.DOTALL)
+        if found is None or found[1] in options:
+            hint = "pass each option once, as in --option 'delim=;' --option header=false"
+            raise InvalidArgument("sql.invalid_read", f"--option cannot take {text[:64]!r}", hint=hint)
+        options[found[1]] = found[2]
+    return options
+
+
 def _lines(view: sql_views_pb2.SqlView) -> list[str]:
     about = f"view {view.name}: {view.pattern} as {view.format}"
+    about += "".join(f", {name} => {value}" for name, value in sorted(view.options.items()))
     made = f"created {when(view.created_unix_ms)} by {view.created_by}"
     return [about, view.comment, made] if view.comment else [about, made]

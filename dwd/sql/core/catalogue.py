@@ -6,6 +6,9 @@ from dataclasses import dataclass, field
 
 from dwd.sql.core.answers import Column
 
+Option = bool | int | str | tuple[str, ...] | tuple[tuple[str, str], ...]
+"""The value of an option of `read(...)`."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
@@ -25,6 +28,7 @@ class View:
     """Such as "bucket/prefix/*.parquet"."""
     format: str
     """"parquet", "csv" or "json"."""
+    options: tuple[tuple[str, Option], ...] = ()
     columns: tuple[Column, ...] = ()
     """The columns that its files had when it was made. Clients that browse the catalogue show them."""
     comment: str = ""

@@ -7,7 +7,7 @@ these keys, and its columns only to those who may also read them.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
@@ -16,7 +16,7 @@ from dwd.access.token_scopes import Need
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB
 from dwd.classification.auditing import is_regulated
@@ -32,12 +32,15 @@ from dwd.sql.core.catalogue import View
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import format_named, format_of
 from dwd.sql.core.globs import Glob, parse_glob
+from dwd.sql.core.view_options import parse_options
 from dwd.sql.files.object_access import caller_of, listing_parameters
 from dwd.sql.ports import Asker
 from dwd.validation.fields import Refusal, TextField, declare
 from dwd.validation.rules import form, length
 
 KIND = "sql.view"
+OPTIONS_VERSION = 19
+_WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB
 """All views together fit the one page of records that a query reads from this node's copy of control."""
@@ -72,7 +75,15 @@ class KeptView:
     """Who owned its bucket then. Releases up to 1.1 did not keep it."""
 
 
-def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: Collection[str]) -> View:
+def new_view(
+    name: str,
+    pattern: str,
+    said_format: str,
+    comment: str,
+    *,
+    taken: Collection[str],
+    options: Mapping[str, str] | None = None,
+) -> View:
     """Returns the view without columns. `taken` are the names of system tables. Raises InvalidArgument."""
     VIEW_NAME.check(name)
     VIEW_COMMENT.check(comment)
@@ -83,7 +94,21 @@ def new_view(name: str, pattern: str, said_format: str, comment: str, *, taken: 
     if found is None:
         message = f"there is no format {said_format[:20]!r}" if said_format else "the pattern does not tell the format"
         raise Failure.INVALID_READ.error(message, hint="say --format parquet, csv or json")
-    return View(name=name, pattern=pattern, format=found.value, comment=comment)
+    return View(
+        name=name, pattern=pattern, format=found.value, options=parse_options(found, options or {}), comment=comment
+    )
+
+
+def _stored(kept: KeptView) -> KeptView:
+    """After a rollback, 1.1 would ignore the options and misread the files. It refuses an unknown format."""
+    return (
+        replace(kept, view=replace(kept.view, format=kept.view.format + _WITH_OPTIONS)) if kept.view.options else kept
+    )
+
+
+def _loaded(kept: KeptView) -> KeptView:
+    view = kept.view
+    return replace(kept, view=replace(view, format=view.format.removesuffix(_WITH_OPTIONS))) if view.options else kept
 
 
 class Views:
@@ -94,17 +119,20 @@ class Views:
         self._records = Records(KIND, KeptView, meta=meta, clock=clock)
 
     async def all(self) -> list[KeptView]:
-        return [kept.value async for kept in self._records.each()]
+        return [_loaded(kept.value) async for kept in self._records.each()]
 
     async def find(self, name: str) -> KeptView:
         """Raises NotFound."""
         if (kept := await self._records.find(name)) is None:
             hint = "`dwctl sql table list` shows them"
             raise NotFound("sql.no_such_view", f"there is no view {name[:64]!r}", hint=hint)
-        return kept.value
+        return _loaded(kept.value)
 
     async def create(self, view: View, *, replacing: bool, by: str) -> KeptView:
         """Raises AlreadyExists, and InvalidArgument where there is no room."""
+        if view.options and self._meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
+            hint = "finalise the upgrade to 1.2, or pass the options to read()"
+            raise Conflict("meta.version_needed", "some node may run a daemon whose views have no options", hint=hint)
         if len(to_json(view)) > COLUMNS_BYTES_MAX:
             view = replace(view, columns=())
         row = self._meta.view.bucket(_glob(view.pattern).bucket)
@@ -114,7 +142,7 @@ class Views:
             message = f"a cluster keeps at most {VIEWS_MAX} views, of {VIEWS_BYTES_MAX // KIB} KiB in all"
             raise InvalidArgument("sql.too_many_views", message, hint="`dwctl sql table drop` makes room")
         try:
-            await self._records.put(view.name, made, expected=None if replacing else ABSENT)
+            await self._records.put(view.name, _stored(made), expected=None if replacing else ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
                 raise
@@ -133,7 +161,7 @@ class Views:
         """Returns the views of an asker's catalogue, by this node's copy of control. `in_scope` judges buckets."""
         found = []
         for kept in self._records.known(self._meta.view):
-            view, glob = kept.value.view, _glob(kept.value.view.pattern)
+            view, glob = _loaded(kept.value).view, _glob(kept.value.view.pattern)
             is_theirs = asker.role is not None or not self._has_changed_hands(kept.value)
             if is_theirs and in_scope(glob.bucket) and await self._may_find(asker, glob):
                 found.append(await self.as_seen(asker, view))

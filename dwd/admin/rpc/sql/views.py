@@ -10,6 +10,7 @@ import grpc
 
 from dwd.admin.context import AdminContext
 from dwd.admin.rpc.sql.askers import operator_asker
+from dwd.base.sql_text import identifier
 from dwd.pb.admin.v1 import sql_views_pb2 as pb
 from dwd.pb.admin.v1 import sql_views_pb2_grpc
 from dwd.rpc.guard import peer_of
@@ -17,6 +18,7 @@ from dwd.sql.core.answers import Column, Head
 from dwd.sql.core.catalogue import View
 from dwd.sql.core.statements import Mode, Statement
 from dwd.sql.core.tables import TABLES
+from dwd.sql.core.view_options import option_text
 from dwd.sql.files.views import KeptView, Views, new_view
 from dwd.sql.ports import Asker, Queries
 
@@ -35,7 +37,9 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
 
     async def CreateView(self, request: pb.CreateViewRequest, context: Context) -> pb.SqlView:
         asker, taken = operator_asker(self._context, peer_of(context)), {table.name for table in TABLES}
-        view = new_view(request.name, request.pattern, request.format, request.comment, taken=taken)
+        view = new_view(
+            request.name, request.pattern, request.format, request.comment, taken=taken, options=request.options
+        )
         if self._views.tells_columns(view):
             view = replace(view, columns=await self._columns(asker, view))
         kept = await self._views.create(view, replacing=request.replace, by=asker.request.who)
@@ -53,8 +57,11 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
         return pb.DropViewReply()
 
     async def _columns(self, asker: Asker, view: View) -> tuple[Column, ...]:
-        parameters = {"pattern": view.pattern, "format": view.format}
-        statement = Statement(text="FROM read($pattern, format => $format)", parameters=parameters, mode=Mode.DESCRIBE)
+        values = (view.pattern, view.format, *(value for _, value in view.options))
+        parameters = {str(number): value for number, value in enumerate(values, 1)}
+        options = "".join(f", {identifier(name)} => ?" for name, _ in view.options)
+        text = f"FROM read(?, format => ?{options})"
+        statement = Statement(text=text, parameters=parameters, mode=Mode.DESCRIBE)
         async with self._queries.run(asker, statement) as parts:
             (head,) = [part async for part in parts if isinstance(part, Head)]
         return head.columns
@@ -69,6 +76,7 @@ def _info(kept: KeptView, columns: tuple[Column, ...]) -> pb.SqlView:
         name=kept.view.name,
         pattern=kept.view.pattern,
         format=kept.view.format,
+        options={name: option_text(value) for name, value in kept.view.options},
         comment=kept.view.comment,
         columns=[pb.SqlView.Column(name=one.name, type=one.type) for one in columns],
         created_by=kept.created_by,

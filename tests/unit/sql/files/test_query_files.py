@@ -171,6 +171,7 @@ async def test_query_is_bounded_in_files_keys_and_open_readers(lake: Lake, monke
     assert (len(files._open), len(lake.told)) == (2, 4)
     with pytest.raises(InvalidArgument, match="at most 3 files"):
         await files.find("bkt/deep/1")
+    monkeypatch.setattr(query_files, "LISTED_MAX", 5)
     with pytest.raises(InvalidArgument, match="more than 5 keys"):
         await lake.files().find("bkt/**/none")
     with pytest.raises(NotFound, match="no_files"):

@@ -7,10 +7,13 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 from dwd.meta.core.control.rows import Role
+from dwd.meta.records import Records
 from dwd.sql.core.answers import Column
 from dwd.sql.core.catalogue import View
+from dwd.sql.core.formats import format_named
+from dwd.sql.core.view_options import option_text
 from dwd.sql.files import views as module
 from dwd.sql.files.views import Views, new_view
 from dwd.sql.ports import Asker
@@ -115,3 +118,43 @@ async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> 
     assert not await shown(allow | {"Resource": arn + "pay/*.csv"})
     hidden = [await views.as_seen(user("ann"), view(kind, f"bkt/pay/*.{kind}")) for kind in ("csv", "json")]
     assert await views.unreadable(user("ann"), hidden) == ["json"]
+
+
+async def test_view_keeps_its_options_in_a_form_that_older_releases_refuse(lake, monkeypatch):
+    typed = {"Delim": ";", "header": "False", "skip": "2", "nullstr": "-999", "quote": "'", "names": "[no, 'it''s']"}
+    made = new_view("a", "bkt/*.csv", "", "", taken=(), options=typed | {"types": "{'z': 'DATE', 'a':'DECIMAL(9,2)'}"})
+    assert dict(made.options) == {
+        "delim": ";",
+        "header": False,
+        "skip": 2,
+        "nullstr": "-999",
+        "quote": "'",
+        "names": ("no", "it's"),
+        "types": (("z", "DATE"), ("a", "DECIMAL(9,2)")),
+    }
+    shown = {name: option_text(value) for name, value in made.options}
+    assert new_view("a", "bkt/*.csv", "", "", taken=(), options=shown) == made
+    views = Views(lake.node.meta, lake.node.context, CLOCK)
+    await views.create(made, replacing=False, by="op")
+    assert await views.visible(OWNER, lambda _: True) == ((await views.find("a")).view,) == (made,)
+    stored = await Records(module.KIND, module.KeptView, meta=lake.node.meta, clock=CLOCK).find("a")
+    assert format_named(stored.value.view.format) is None
+    monkeypatch.setattr(lake.node.meta, "version", lambda _: 18)
+    with pytest.raises(Conflict, match="version_needed"):
+        await views.create(made, replacing=True, by="op")
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"delimeter": ";"},
+        {"skip": "two"},
+        {"format": "csv"},
+        {"names": "['a'"},
+        {"names": "[" * 3000},
+        {"names": "[&a x, *a]"},
+    ],
+)
+def test_view_is_refused_when_an_option_is_wrong(options):
+    with pytest.raises(InvalidArgument, match="invalid_read"):
+        new_view("a", "bkt/*.csv", "", "", taken=(), options=options)
