@@ -13,7 +13,7 @@ from dwd.base.units import KIB
 from dwd.sql.core.catalogue import Option
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import Format
-from dwd.sql.worker.files.options import checked_options
+from dwd.sql.core.read_options import checked_options
 
 CHARACTERS_MAX = 16 * KIB
 _BRACKETS_MAX = 100

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import Format, format_named, format_of
+from dwd.sql.core.read_options import checked_options
 from dwd.sql.guard.checked import Checked, Read
 from dwd.sql.worker.files.csv_reader import bind_csv
 from dwd.sql.worker.files.json_reader import bind_json
-from dwd.sql.worker.files.options import checked_options
 from dwd.sql.worker.files.parquet_reader import bind_parquet
 from dwd.sql.worker.files.source import Source
 from dwd.sql.worker.files.usage import Usage
@@ -23,7 +23,7 @@ _FORMAT_HINT = "match one kind of file, or say format => 'parquet', 'csv' or 'js
 def bind_files(query: Query, checked: Checked) -> None:
     """Finds the files, and takes their columns from a sample. Raises sql.invalid_read, sql.invalid_file."""
     named = [
-        Read(name=one.name, patterns=(one.pattern,), options={"format": one.format}, position=0)
+        Read(name=one.name, patterns=(one.pattern,), options={"format": one.format, **dict(one.options)}, position=0)
         for one in checked.views
     ]
     reads = [*checked.reads, *named]
@@ -33,14 +33,28 @@ def bind_files(query: Query, checked: Checked) -> None:
     for read in reads:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))
         form = _format(read, files)
+        options = checked_options(form, read.options, read.position)
+        if form is Format.PARQUET and not options.pop("ignore_table_log", False):
+            _refuse_tables(read, files)
         source = Source(
             query=query,
             name=read.name,
             files=[file for file in files if file.size] or files[:1],  # Spark and Hadoop leave empty parts
-            options=checked_options(form, read.options, read.position),
+            options=options,
             usage=usage,
         )
         _BINDERS[form](source)
+
+
+def _refuse_tables(read: Read, files: Sequence[File]) -> None:
+    for file in files:
+        if file.table:
+            message = f"{file.path} belongs to {file.table}, whose files also hold deleted and outdated rows"
+            hint = (
+                "read the table over S3 with its own library, or list its current files by name; "
+                "ignore_table_log => true reads all of them"
+            )
+            raise Failure.INVALID_READ.error(message, hint=hint, position=read.position)
 
 
 def _format(read: Read, files: Sequence[File]) -> Format:

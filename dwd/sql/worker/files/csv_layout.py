@@ -13,9 +13,9 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from dwd.sql.core.errors import Failure
+from dwd.sql.core.read_options import Options
 from dwd.sql.worker.files.csv_lines import Dialect
 from dwd.sql.worker.files.notations import is_typed
-from dwd.sql.worker.files.options import Options
 from dwd.sql.worker.files.source import COLUMNS_MAX
 
 HEAD_ROWS = 200

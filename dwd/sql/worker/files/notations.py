@@ -16,8 +16,8 @@ import re2
 from duckdb import DuckDBPyConnection, Expression
 from duckdb.sqltypes import DOUBLE, DuckDBPyType
 
+from dwd.sql.core.read_options import Options
 from dwd.sql.worker.files.expressions import call, choose, expression
-from dwd.sql.worker.files.options import Options
 
 EXACT_DIGITS, PRINTED_DIGITS = 15, 17
 """A DOUBLE keeps any 15 digits, and programs print one with up to 17."""

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 from dwd.sql.core.catalogue import File
 from dwd.sql.core.errors import Failure
-from dwd.sql.worker.files.options import Options
+from dwd.sql.core.read_options import Options
 
 _FOLDER = re.compile(r"(?<=[/\\])([^/\\=?\n]+)=([^/\\=?\n]*)(?=[/\\])")
 _NULLS = {"__HIVE_DEFAULT_PARTITION__", "NULL"}

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from dwd.base.errors import DwError
+from dwd.sql.core.decoding import ENCODING_HINT
 from dwd.sql.core.errors import Failure
-from dwd.sql.worker.files.decoding import ENCODING_HINT
 from dwd.sql.worker.files.system import URL_PREFIX
 
 HINT_MARK = "\nHint of read(): "

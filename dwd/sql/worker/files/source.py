@@ -17,12 +17,12 @@ from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
 from dwd.base.units import MIB
 from dwd.sql.core.catalogue import File
+from dwd.sql.core.decoding import decoded
 from dwd.sql.core.errors import Failure
+from dwd.sql.core.read_options import Options
 from dwd.sql.worker.files.compression import compression_of, decompressed
 from dwd.sql.worker.files.conversion import Conversion, batches, checked_list
-from dwd.sql.worker.files.decoding import decoded
 from dwd.sql.worker.files.expressions import FILE_COLUMN, call
-from dwd.sql.worker.files.options import Options
 from dwd.sql.worker.files.partitions import partition_types
 from dwd.sql.worker.files.system import SCHEME, URL_PREFIX
 from dwd.sql.worker.files.usage import Usage

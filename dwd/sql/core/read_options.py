@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from dwd.sql.core.decoding import codec_named
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import Format
 from dwd.sql.core.statements import Value
-from dwd.sql.worker.files.decoding import codec_named
 
 Options = Mapping[str, Any]
 
@@ -75,7 +75,7 @@ _OF_TEXT = _OF_ALL | {
     "timestampformat": _TEXT,
 }
 OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
-    Format.PARQUET: _OF_ALL | {"binary_as_string": _FLAG, "file_row_number": _FLAG},
+    Format.PARQUET: _OF_ALL | {"binary_as_string": _FLAG, "file_row_number": _FLAG, "ignore_table_log": _FLAG},
     Format.JSON: _OF_TEXT | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
     Format.CSV: _OF_TEXT
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
