@@ -80,9 +80,8 @@ OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
     Format.CSV: _OF_TEXT
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
     | {"delim": _DELIMITER, "sep": _DELIMITER, "decimal_separator": _Kind("'.' or ','", _one_of(".", ","))}
-    | dict.fromkeys(
-        ("all_varchar", "header", "keep_empty_rows", "normalize_names", "null_padding", "strict_mode"), _FLAG
-    )
+    | dict.fromkeys(("all_varchar", "header", "normalize_names", "null_padding", "strict_mode"), _FLAG)
+    | dict.fromkeys(("keep_empty_rows", "keep_totals"), _FLAG)
     | {"max_line_size": _NUMBER, "names": _TEXTS, "nullstr": _TEXTS, "skip": _COUNT, "types": _TYPES},
 }
 

@@ -37,13 +37,18 @@ class Conversion:
     def place(self) -> str:
         return f"the column {self.name!r}"
 
-    def checked(self, place: Expression | None = None) -> Expression:
+    def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
+        """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it anew for each use."""
         if self.type == VARCHAR:
             return self.text
         why, hint = self._complaint()
         failure = refusal(self.place if place is None else place, self.text, why, hint)
         checked = CoalesceOperator(self._value(), choose(self._is_blank(), None, failure)).cast(self.type)
-        return choose(self.is_readable(), checked) if self.lenient else checked
+        if self.lenient:
+            checked = choose(self.is_readable(), checked)
+        cast = self.text.try_cast(self.type) if cast is None else cast
+        plain = self._is_plain(cast)
+        return checked if plain is None else choose(plain | self.text.isnull(), cast, checked)
 
     def is_readable(self) -> Expression:
         """Tells which rows `ignore_errors` keeps. A value that needs only a wider type is no error of the file."""
@@ -52,6 +57,12 @@ class Conversion:
         readable = self._value().isnotnull() | self._is_blank()
         wider = DOUBLE if self.type.id in _NUMERIC else self.type
         return readable if self.declared else readable | self.text.try_cast(wider).isnotnull()
+
+    def _is_plain(self, cast: Expression) -> Expression | None:
+        notation = self.notation
+        if self.declared and self.type.id in INTEGERS:
+            return cast.cast(VARCHAR) == self.text
+        return notation.is_plain(self.text, cast) if notation and not (notation.doubt or self.declared) else None
 
     def _is_blank(self) -> Expression:
         return self.text.isnull() | (call("trim", self.text) == expression(""))

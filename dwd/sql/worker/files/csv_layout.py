@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 
+from dwd.base.errors import DwError
 from dwd.sql.core.errors import Failure
 from dwd.sql.core.read_options import Options
 from dwd.sql.worker.files.csv_lines import Dialect
-from dwd.sql.worker.files.notations import is_typed
+from dwd.sql.worker.files.notations import MISSING, is_typed
 from dwd.sql.worker.files.source import COLUMNS_MAX
 
 HEAD_ROWS = 200
@@ -23,6 +24,7 @@ COMPARED_ROWS = 12
 SHORT_TITLE_ROWS, TITLE_ROWS_MAX = 3, 50
 _DELIMITERS = (",", ";", "\t", "|")
 _SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.IGNORECASE)
+_NO_VALUE = MISSING | {""}
 _PERIODS = (re.compile(r"(19|20)\d\d"), re.compile(r"\d+[-/.]\d+[-/.]\d+"))
 
 
@@ -162,6 +164,7 @@ def _valid_lines(text: str, dialect: Dialect) -> int:
 def _title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     width = _usual_width(rows)[0]
     if width == 1:
+        _refuse_title_of_one_column(rows, path)
         return 0
     at = next((at for at, row in enumerate(rows) if not _is_title(row, width)), 0)
     certain = True
@@ -185,9 +188,18 @@ def _title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
         return at
     if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
         return 0
-    line = rows[at].start
+    raise _unclear_start(path, rows[at].start)
+
+
+def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
+    for at in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
+        if rows[at].start > rows[at - 1].end and _is_evident_header(rows[at:]):
+            raise _unclear_start(path, rows[at].start)
+
+
+def _unclear_start(path: str, line: int) -> DwError:
     hint = f"skip => {line} leaves out the lines above it, and skip => 0 keeps them; delim sets the delimiter"
-    raise Failure.INVALID_FILE.error(f"the table in {path} may begin only at line {line + 1}", hint=hint)
+    return Failure.INVALID_FILE.error(f"the table in {path} may begin only at line {line + 1}", hint=hint)
 
 
 def _is_title(row: _Row, width: int) -> bool:
@@ -196,11 +208,13 @@ def _is_title(row: _Row, width: int) -> bool:
 
 def _below(rows: Sequence[_Row], at: int) -> list[str]:
     others = (row.cells for row in rows[1:] if row.cells[1:] != rows[0].cells[1:] or len(row.cells) == 1)
-    return list(islice((cells[at] for cells in others if at < len(cells) and cells[at]), COMPARED_ROWS))
+    return list(
+        islice((cells[at] for cells in others if at < len(cells) and cells[at] not in _NO_VALUE), COMPARED_ROWS)
+    )
 
 
 def _names_typed_column(rows: Sequence[_Row]) -> bool:
-    named = (at for at, cell in enumerate(rows[0].cells) if cell and not is_typed(cell))
+    named = (at for at, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
     return any((values := _below(rows, at)) and all(map(is_typed, values)) for at in named)
 
 
@@ -218,7 +232,8 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     typed = {at: cell for at, cell in enumerate(cells) if is_typed(cell)}
     given = {name.lower() for name in options.get("columns") or options.get("names", ())}
     # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
-    unnamed = any(any(map(is_typed, _below(rows, at))) for at, cell in enumerate(cells) if at and not cell)
+    missing = (at for at, cell in enumerate(cells) if cell in (_NO_VALUE if at else MISSING))
+    unnamed = any(any(map(is_typed, _below(rows, at))) for at in missing)
     if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _names_typed_column(rows)):
         return True
     if typed:

@@ -9,7 +9,7 @@ from functools import lru_cache, partial
 from itertools import chain, zip_longest
 
 from duckdb import DuckDBPyRelation, col
-from duckdb.sqltypes import VARCHAR
+from duckdb.sqltypes import DOUBLE, VARCHAR
 
 from dwd.base.units import KIB, MIB
 from dwd.sql.core.catalogue import File
@@ -17,9 +17,9 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.worker.files.compression import CHUNK_BYTES
 from dwd.sql.worker.files.conversion import Conversion, all_readable, notations_for
 from dwd.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, examine
-from dwd.sql.worker.files.csv_lines import LINE_BYTES_MAX, Dialect, LineNormalizer
-from dwd.sql.worker.files.expressions import call, choose, expression
-from dwd.sql.worker.files.inference import Candidates, common_type
+from dwd.sql.worker.files.csv_lines import LINE_BYTES_MAX, Dialect, LineNormalizer, refusing_totals
+from dwd.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.sql.worker.files.inference import Candidates, NumbersAsText, common_type
 from dwd.sql.worker.files.notations import BOOLEANS, DATES_WITH_NAMES, NUMBERS, temporal_notations
 from dwd.sql.worker.files.source import Source, differs_from_sample, unique_names
 
@@ -121,6 +121,8 @@ class _Group:
             key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
             for key in map(str.lower, self.names)
         }
+        ordered = (self.columns.keys() & source.usage.ordered) - self.declared.keys() if any_type else ()
+        self._ordered = {key: NumbersAsText((*numbers, *temporal)) for key in ordered}
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
         count = size = 0
@@ -132,8 +134,11 @@ class _Group:
             rows = [
                 row for _, row in parsed if len(row) == width or (len(row) >= least and (cut or not any(row[width:])))
             ]
-            for candidates, values in zip(self.columns.values(), zip_longest(*rows, fillvalue=""), strict=False):
-                candidates.see(set(values) - nulls, self._source.query.connection)
+            for key, values in zip(self.columns, zip_longest(*rows, fillvalue=""), strict=False):
+                texts = set(values) - nulls
+                self.columns[key].see(texts, self._source.query.connection)
+                if key in self._ordered:
+                    self._ordered[key].see(texts, self._source.query.connection)
             count, size = count + len(rows), size + len(block)
             if self._source.is_sampled(count, size):
                 break
@@ -187,6 +192,12 @@ class _Group:
         if self._layout.spaced:
             text = call("regexp_replace", text, "^ ", "")
             text = choose(call("list_contains", self._options.get("nullstr", [""]), text), None, text)
+        if kind == "VARCHAR" and (ordered := self._ordered.get(name.lower())):
+            ordered.refuse(self.first.path, name, self._options.get("nullstr", [""]))
+            if candidates.empty:
+                hint = "sample_size => -1 takes the types from all rows, and the option types sets them"
+                failure = refusal(f"the column {name!r}", text, "is empty in the sampled rows", hint)
+                text = choose(text.try_cast(DOUBLE).isnotnull(), failure, text)
         return Conversion(
             name=name,
             text=text,
@@ -206,7 +217,10 @@ class _Group:
             yield self._newline * (self._options.get("skip", 0) + head.lines)
         elif self._keeps_header:
             yield b"header" + self._newline
-        yield from self._blocks(file, head, chunks)
+        blocks = self._blocks(file, head, chunks)
+        yield from (
+            blocks if "keep_totals" in self._options else refusing_totals(blocks, self._layout.dialect, file.path)
+        )
 
     def _blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
         normalizer = _normalizer(
@@ -214,8 +228,10 @@ class _Group:
             self._newline,
             header=head.header_line if len(head.header_line) <= REPEATED_HEADER_BYTES_MAX else b"",
             keep_empty=self._layout.width == 1 or self._options.get("keep_empty_rows", False),
+            keep_totals=self._options.get("keep_totals", True),
         )
-        return normalizer.blocks(chunks, file.path, self._line_bytes_max)
+        lenient = self._options.get("ignore_errors", False)
+        return normalizer.blocks(chunks, file.path, self._line_bytes_max, lenient=lenient)
 
 
 def _names(source: Source, layout: Layout) -> list[str]:

@@ -8,9 +8,11 @@ from dataclasses import replace
 
 from duckdb import DuckDBPyConnection
 
-from dwd.sql.worker.files.notations import Notation
+from dwd.sql.core.errors import Failure
+from dwd.sql.worker.files.notations import ANY_FRACTION, EXACT_DIGITS, MISSING, Notation
 
 _ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
+_NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
 _NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][048]-)(?<![13579][26]-)02-29)")
 
 
@@ -23,7 +25,7 @@ class Candidates:
         self.empty = True
 
     def see(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
-        if not self._fitting or not (values := {text.strip(" ") for text in set(texts)} - {""}):
+        if not self._fitting or not (values := {text.strip(" ") for text in self._distinct(texts)} - {""}):
             return
         self.empty = False
         joined = "\n".join(values) + "\n"
@@ -33,6 +35,17 @@ class Candidates:
         self._fitting = [one for one in self._fitting if one.fits(values, lines, connection)]
         missing = {one.evidence for one in self._fitting} - self._evidence
         self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
+
+    def _distinct(self, texts: Iterable[str]) -> set[str]:
+        """Short numbers count as one if they differ only in the digits 1 to 9, which no pattern tells apart."""
+        distinct = set(texts)
+        joined = "|".join(distinct)
+        only_numbers = all(one.decimal or one.type.endswith("INT") for one in self._fitting)
+        if only_numbers and not _NO_NUMBER.search(joined):
+            forms = set(joined.translate(_ONES).split("|"))
+            if joined.count("|") < len(distinct) and max(map(len, forms)) < EXACT_DIGITS:
+                return forms
+        return distinct
 
     @property
     def notations(self) -> list[Notation]:
@@ -66,6 +79,32 @@ class Candidates:
         if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):
             return replace(first, doubt="may begin with the day or with the month")
         return first
+
+
+class NumbersAsText:
+    """Recognizes a column that stays text although it holds numbers or dates. It would sort 9 after 10."""
+
+    def __init__(self, notations: Iterable[Notation]) -> None:
+        self._others = Candidates((*notations, ANY_FRACTION))
+        self._missing: set[str] = set()
+
+    def see(self, texts: set[str], connection: DuckDBPyConnection) -> None:
+        self._missing |= texts & MISSING
+        self._others.see(texts - MISSING, connection)
+
+    def refuse(self, path: str, name: str, nulls: Iterable[str]) -> None:
+        """Raises sql.invalid_file if the column is of that kind."""
+        best = None if self._others.empty else self._others.best()
+        if best and self._missing:
+            listed = ", ".join(f"'{one}'" for one in (*nulls, *sorted(self._missing)))
+            what = f"{min(self._missing)!r} among numbers or dates"
+            hint = f"nullstr => [{listed}] reads it as NULL"
+        elif best is ANY_FRACTION:
+            what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
+        else:
+            return
+        message = f"the column {name!r} of {path} is text, because it has {what}"
+        raise Failure.INVALID_FILE.error(message, hint=f"{hint}; types => {{{name!r}: 'VARCHAR'}} compares the text")
 
 
 def common_type(columns: Iterable[Candidates]) -> str:

@@ -10,12 +10,14 @@ from functools import partial
 from typing import Any
 
 from duckdb import DuckDBPyRelation, Expression, col
+from duckdb.sqltypes import VARCHAR
 
 from dwd.sql.core.catalogue import File
 from dwd.sql.worker.files.conversion import INTEGERS, Conversion
+from dwd.sql.worker.files.json_fractions import with_long_fractions_quoted
 from dwd.sql.worker.files.json_shapes import Fraction, Integer, Shape
 from dwd.sql.worker.files.notations import JSON_TIMESTAMP, UUID, Notation, temporal_notations
-from dwd.sql.worker.files.source import SAMPLE_BYTES_MIN, SAMPLE_FILES, Source, unique_names
+from dwd.sql.worker.files.source import SAMPLE_BYTES_MIN, SAMPLE_FILES, Source
 
 OBJECT_BYTES_MAX = 16 << 20
 """The default of the option maximum_object_size."""
@@ -27,11 +29,17 @@ _DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_const
 
 def bind_json(source: Source) -> None:
     """Raises sql.invalid_file, sql.invalid_read, sql.too_complex."""
-    urls = {file: source.query.files.add(file, partial(source.text, file)) for file in source.files}
-    source.publish([_declared(source, urls) if "columns" in source.options else _inferred(source, urls)])
+    source.publish([_declared(source) if "columns" in source.options else _inferred(source)])
 
 
-def _scan(source: Source, urls: dict[File, str], columns: dict[str, str]) -> DuckDBPyRelation:
+def _urls(source: Source, *, fractions: bool) -> list[str]:
+    def text(file: File) -> Iterator[bytes]:
+        return with_long_fractions_quoted(source.text(file)) if fractions else source.text(file)
+
+    return [source.query.files.add(file, partial(text, file)) for file in source.files]
+
+
+def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDBPyRelation:
     options = {
         "columns": columns,
         "compression": "zstd",
@@ -39,10 +47,10 @@ def _scan(source: Source, urls: dict[File, str], columns: dict[str, str]) -> Duc
         "records": "auto" if "columns" in source.options else "false" if _DOCUMENT in columns else "true",
         **source.given("ignore_errors", "maximum_object_size", "dateformat", "timestampformat"),
     }
-    return source.scan(0, "read_json", list(urls.values()), options)
+    return source.scan(0, "read_json", _urls(source, fractions=fractions), options)
 
 
-def _declared(source: Source, urls: dict[File, str]) -> DuckDBPyRelation:
+def _declared(source: Source) -> DuckDBPyRelation:
     declared = dict(source.options["columns"])
     columns: dict[str, Expression | Conversion] = {name: col(name) for name in declared}
     for name in columns:
@@ -58,33 +66,30 @@ def _declared(source: Source, urls: dict[File, str]) -> DuckDBPyRelation:
                 lenient=source.options.get("ignore_errors", False),
             )
             declared[name], columns[name] = "VARCHAR", conversion
-    return source.projected(_scan(source, urls, declared), columns)
+    as_text = any(source.type_named(kind) == VARCHAR for kind in source.options["columns"].values())
+    return source.projected(_scan(source, declared, fractions=as_text), columns)
 
 
-def _inferred(source: Source, urls: dict[File, str]) -> DuckDBPyRelation:
-    shape = _sampled(source, urls)
-    document, keys = col(_DOCUMENT), list(shape.fields)
+def _inferred(source: Source) -> DuckDBPyRelation:
+    shape, document = _sampled(source), col(_DOCUMENT)
     if not shape.is_struct:
-        return source.projected(_scan(source, urls, {_DOCUMENT: shape.raw_type}), {"json": shape.converted(document)})
-    if source.usage.columns is not None and all(keys) and unique_names(keys) == keys:
+        scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)
+        return source.projected(scan, {"json": shape.converted(document)})
+    if source.usage.columns is not None and shape.has_plain_keys:
         # The statement cannot see a key that the sample lacks, so DuckDB may extract only those that it needs.
-        scan = _scan(source, urls, {key: field.raw_type for key, field in shape.fields.items()})
-        return source.projected(
-            scan,
-            {
-                key: field.column(col(key)) if source.usage.needs(key) else col(key)
-                for key, field in shape.fields.items()
-            },
-        )
-    scan = _scan(source, urls, {_DOCUMENT: shape.map_type})
-    columns = shape.members(document)
+        needed = {key: field for key, field in shape.fields.items() if source.usage.needs(key)}
+        fractions = any(field.may_have_fractions for field in needed.values())
+        scan = _scan(source, {key: field.raw_type for key, field in shape.fields.items()}, fractions=fractions)
+        columns = {key: needed[key].column(col(key)) if key in needed else col(key) for key in shape.fields}
+        return source.projected(scan, columns)
+    options = {"compression": "zstd", "format": "auto", **source.given("ignore_errors", "maximum_object_size")}
+    scan = source.scan(0, "read_json_objects", _urls(source, fractions=shape.may_have_fractions), options)
     # A filter that can fail would keep DuckDB from pruning partitions, so the check goes with a column.
-    checked = shape.with_known_keys(document, document).alias(_DOCUMENT)
-    scan = scan.select(checked, *(col(name) for name in scan.columns[1:]))
-    return source.projected(scan, columns)
+    scan = scan.select(shape.entries(col("json")).alias(_DOCUMENT), *(col(name) for name in scan.columns[1:]))
+    return source.projected(scan, shape.members(document))
 
 
-def _sampled(source: Source, urls: dict[File, str]) -> Shape:
+def _sampled(source: Source) -> Shape:
     shape = Shape(source, (*_temporal_notations(source), UUID))
     limits = [source.options.get("ignore_errors", False), source.options.get("maximum_object_size", OBJECT_BYTES_MAX)]
     batch, batch_bytes = list[Any](), 0
@@ -97,7 +102,7 @@ def _sampled(source: Source, urls: dict[File, str]) -> Shape:
             cursor.execute(
                 "SELECT json FROM read_json_objects(?, format => 'auto', compression => 'zstd',"
                 " hive_partitioning => false, ignore_errors => ?, maximum_object_size => ?)",
-                [urls[file], *limits],
+                [source.query.files.add(file, partial(source.text, file)), *limits],
             )
             rows = size = 0
             while not source.is_sampled(rows, size) and (fetched := cursor.fetchmany(FETCHED_ROWS)):

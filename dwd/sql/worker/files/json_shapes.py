@@ -8,12 +8,12 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any
 
-from duckdb import CoalesceOperator, Expression, LambdaExpression, col
+from duckdb import CaseExpression, CoalesceOperator, Expression, LambdaExpression, col
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.sql.core.errors import Failure
 from dwd.sql.worker.files.conversion import Conversion
-from dwd.sql.worker.files.expressions import call, choose, refusal
+from dwd.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.sql.worker.files.inference import Candidates, common_type
 from dwd.sql.worker.files.notations import BOOLEANS, LONG_DECIMAL, PLAIN_NUMBERS, Notation
 from dwd.sql.worker.files.source import COLUMNS_MAX, Source, unique_names
@@ -47,10 +47,7 @@ class Shape:
             raise Failure.TOO_COMPLEX.error(f"the JSON exceeds the depth of {DEPTH_MAX}", hint=hint)
         self._source, self._strings, self._name, self._depth = source, strings, name, depth
         self._kinds: set[type] = set()
-        self._texts, self._numbers = (
-            Candidates(strings),
-            Candidates(one for one in PLAIN_NUMBERS if one.type != LONG_DECIMAL),
-        )
+        self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
         self.fields: dict[str, Shape] = {}
         self._element: Shape | None = None
         """The shape of the elements of a list, or of the values of a map."""
@@ -83,13 +80,13 @@ class Shape:
         return _checked(self.column(value))
 
     def column(self, value: Expression) -> Expression | Conversion:
-        """Takes JSON if `kind` is None. Otherwise it takes text, in which a string has no quotes."""
+        """Takes a value of the `raw_type`."""
         if self.kind is None:
-            return value
+            return self._unconverted(value)
         if self.kind in {list, dict} and (self._depth > LAMBDA_DEPTH_MAX or self._checks() > CHECKS_MAX):
             return self._converted_whole(value)
         if self.is_struct:
-            return self._each(call("list_value", self._parsed(value, self.map_type)), self._struct, first=True)
+            return self._each(call("list_value", self.entries(value)), self._struct, first=True)
         if self.kind not in {list, dict}:
             return self._scalar(value)
         element = self._elements()
@@ -100,40 +97,72 @@ class Shape:
 
     @property
     def raw_type(self) -> str:
-        return "VARCHAR" if self.kind else "JSON"
+        """The type in which DuckDB hands over the values. In VARCHAR, a string has no quotes."""
+        return "JSON" if self.kind in {None, list, dict} else "VARCHAR"
 
     @property
-    def map_type(self) -> str:
-        return "MAP(VARCHAR, VARCHAR)" if all(one.kind for one in self.fields.values()) else "MAP(VARCHAR, JSON)"
+    def has_plain_keys(self) -> bool:
+        """Tells whether the keys can be the names of a struct's fields."""
+        keys = list(self.fields)
+        return all(key and "\0" not in key for key in keys) and unique_names(keys) == keys
+
+    @property
+    def may_have_fractions(self) -> bool:
+        """A fraction among integers does not count, because it is refused whatever its digits are."""
+        parts = [self._element] if self._element else self.fields.values()
+        return self.kind in {None, Fraction} or any(one.may_have_fractions for one in parts)
+
+    def entries(self, document: Expression) -> Expression:
+        """Checks the keys of an object, and splits it for `members`."""
+        keys, known = call("json_keys", document), list(self.fields)
+        unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
+        place = f"the column {self._name!r}" if self._name else "a row"
+        new = refusal(f"the keys of {place}", call("list_extract", unknown, 1), "the sampled rows lack", _SAMPLE_HINT)
+        lenient = self._source.options.get("ignore_errors")
+        other = None if lenient else refusal(place, document, "is no object as in the sampled rows", _SAMPLE_HINT)
+        twice = document if lenient else refusal(place, document, "has a key twice", "ignore_errors => true takes one")
+        checked = (
+            CaseExpression(keys == expression(known), document)
+            .when(call("json_type", document).isnotin(expression("OBJECT"), expression("NULL")), expression(other))
+            .when(~call("list_has_all", known, keys), new)
+            .when(call("list_unique", keys) != call("len", keys), twice)
+            .otherwise(document)
+        )
+        struct = {key: field.raw_type for key, field in self.fields.items()}
+        return call("json_transform", checked, json.dumps(struct if self.has_plain_keys else "MAP(VARCHAR, JSON)"))
 
     def members(self, entries: Expression) -> dict[str, Expression | Conversion]:
-        """Returns the converted fields of an object, which is given as a `map_type`."""
-        members, quoted = {}, "JSON" in self.map_type
+        """Returns the converted fields of an object."""
+        if self.has_plain_keys:
+            return {key: field.column(call("struct_extract", entries, key)) for key, field in self.fields.items()}
+        members = {}
         names = unique_names(key or f"C{at}" for at, key in enumerate(self.fields))
         for name, (key, field) in zip(names, self.fields.items(), strict=True):
             value = call("map_extract_value", entries, key)
-            members[name] = field.column(call("json_extract_string", value, "$") if quoted and field.kind else value)
+            members[name] = field.column(value if field.raw_type == "JSON" else call("json_extract_string", value, "$"))
         return members
-
-    def with_known_keys(self, entries: Expression, then: object) -> Expression:
-        keys, known = call("map_keys", entries), list(self.fields)
-        unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
-        place = f"the keys of {self._name!r}" if self._name else "the keys of a row"
-        new = refusal(place, call("list_extract", unknown, 1), "the sampled rows lack", _SAMPLE_HINT)
-        return choose(~call("list_has_all", known, keys), new, then)
 
     def structure(self) -> DuckDBPyType:
         """Returns the type in which all strings stay strings."""
-        connection, keys = self._source.query.connection, list(self.fields)
-        if self.is_struct and all(keys) and unique_names(keys) == keys:
+        connection = self._source.query.connection
+        if self.is_struct and self.has_plain_keys:
             return connection.struct_type({key: field.structure() for key, field in self.fields.items()})
         if self.kind is list:
             return connection.list_type(self._elements().structure())
         if self.kind is dict:
             return connection.map_type(VARCHAR, self._elements().structure())
-        number = common_type([self._numbers]).replace("VARCHAR", "JSON")
+        number = common_type([self._numbers]).replace("VARCHAR", "JSON").replace(LONG_DECIMAL, "JSON")
         scalars: dict[type | None, str] = {str: "VARCHAR", bool: "BOOLEAN", None: "JSON"}
         return self._source.type_named(scalars.get(self.kind, number))
+
+    def _unconverted(self, value: Expression) -> Expression:
+        """JSON values sort as text, so numbers among strings may not be sorted."""
+        is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
+        if is_mixed and self._name.lower() in self._source.usage.ordered:
+            hint = "TRY_CAST to DOUBLE makes such a string NULL, and the option columns sets the type"
+            failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
+            return choose(call("prefix", value, '"'), failure, value)
+        return value
 
     def _checks(self) -> int:
         parts = [self._element] if self._element else self.fields.values()
@@ -176,11 +205,11 @@ class Shape:
 
     def _struct(self, entries: Expression) -> Expression:
         packed = call("struct_pack", *(_checked(value).alias(name) for name, value in self.members(entries).items()))
-        return choose(entries.isnotnull(), self.with_known_keys(entries, packed))
+        return choose(entries.isnotnull(), packed)
 
     def _parsed(self, text: Expression, kind: str) -> Expression:
         failure = refusal(f"the column {self._name!r}", text, "is not nested as in the sampled rows", _SAMPLE_HINT)
-        parsed = call("json_transform", text.try_cast(self._source.type_named("JSON")), json.dumps(kind))
+        parsed = call("json_transform", text, json.dumps(kind))
         if self._source.options.get("ignore_errors"):
             return parsed
         return CoalesceOperator(parsed, choose(text.isnotnull(), failure))
@@ -189,8 +218,8 @@ class Shape:
         candidates = self._texts if self.kind is str else self._numbers
         kind = "BOOLEAN" if self.kind is bool else common_type([candidates])
         name = self._name or "json"
-        if self.kind is Fraction and kind == "VARCHAR":  # DuckDB's parser has already rounded the fractions
-            why = "is among numbers that have more digits than a DOUBLE"
+        if self.kind is Fraction and kind == "VARCHAR":
+            why = "is among numbers that have more digits than a DOUBLE or a DECIMAL"
             failure = refusal(
                 f"the column {name!r}", text, why, "the option columns can make it a DOUBLE and round them"
             )

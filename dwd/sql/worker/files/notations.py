@@ -14,7 +14,7 @@ from typing import Any
 
 import re2
 from duckdb import DuckDBPyConnection, Expression
-from duckdb.sqltypes import DOUBLE, DuckDBPyType
+from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
 
 from dwd.sql.core.read_options import Options
 from dwd.sql.worker.files.expressions import call, choose, expression
@@ -24,6 +24,15 @@ EXACT_DIGITS, PRINTED_DIGITS = 15, 17
 PRINTED_BELOW = 1e13
 """From here on, 17 digits may be an amount whose cents a DOUBLE would change."""
 LONG_DECIMAL = "DECIMAL(38,18)"
+MISSING = frozenset(
+    spelling
+    for word in (
+        *("n/a", "na", "n.a.", "<na>", "null", "(null)", "none", "nil", "NaT", "missing", "unknown", "k.A.", "\\N"),
+        *("-", "--", "\u2013", "\u2014", "?", ".", "..", "#n/a", "#nv", "#div/0!", "#value!", "#ref!", "#num!"),
+    )
+    for spelling in (word, word.upper(), word.capitalize())
+)
+"""What people and programs write for a missing value."""
 _SPACES = " '\u2019\u00a0\u202f"
 _NEGATIVE = re.compile("^(?:[(\u2212]([^)]*)[)]?|(.*)-)$")
 _MONTHS = "January February March April May June July August September October November December"
@@ -68,7 +77,7 @@ class Notation:
             return True
         plain = str.maketrans(self.decimal or ".", ".", self.grouping)
         long = (_NEGATIVE.sub(r"-\1\2", value).translate(plain) for value in values if len(value) > EXACT_DIGITS)
-        return all(_fits_double(one) if self.type == "DOUBLE" else -(2**63) <= int(one) < 2**63 for one in long)
+        return all(fits_double(one) if self.type == "DOUBLE" else -(2**63) <= int(one) < 2**63 for one in long)
 
     def matches(self, text: Expression) -> Expression:
         return call("regexp_full_match", text, f" *(?:{self.pattern or '.*'}) *")
@@ -91,25 +100,32 @@ class Notation:
         value = standard.try_cast(kind)
         if self.type == "DOUBLE":
             value = choose(call("strlen", text) <= EXACT_DIGITS, value, _long_double(call("trim", standard)))
-        checked, plain = choose(self.matches(text), value), self._is_plain(text)
-        return checked if plain is None else choose(plain, text.try_cast(kind), checked)
+        return choose(self.matches(text), value)
 
-    def _is_plain(self, text: Expression) -> Expression | None:
-        """Tests for the most common values that a cast cannot change, at a fraction of the pattern's cost."""
+    def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
+        """Tests for the most common values that a cast does not change, at a fraction of the pattern's cost."""
         if self.formats or self.grouping or self.decimal == ",":
             return None
         length = call("strlen", text)
-        if self.type in {"BIGINT", "DOUBLE"}:  # no sign, space or zero comes first
-            return (length <= (EXACT_DIGITS if self.type == "DOUBLE" else len("99"))) & (text >= expression("1"))
+        if self.type in {"BIGINT", "BOOLEAN"}:
+            return cast.cast(VARCHAR) == (text if self.type == "BIGINT" else call("lower", text))
+        if self.type == "DOUBLE":
+            room = (
+                ((text >= expression("1")) & (length <= PRINTED_DIGITS + 1))
+                | (text.between(expression("-1"), expression("-:")) & (length <= PRINTED_DIGITS + 2))
+                | ((call("prefix", text, "0.") | call("prefix", text, "-0.")) & (length <= PRINTED_DIGITS + 3))
+                | (text == expression("0"))
+            )
+            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1)
         if self.type == "DATE":
-            return text.like("____-__-__")
-        if self.type == "TIMESTAMP":
-            short = length <= len("2024-01-01 00:00:00.000000")
-            return short & text.like("____-%") & ~call("contains", text, "+") & ~text.like("%:%-%")
+            return text.like("____-__-__") & cast.isnotnull()
+        if self.type in {"TIMESTAMP", "TIMESTAMPTZ"}:
+            short = (length <= len("2024-01-01 00:00:00.000000")) & text.like("____-%") & cast.isnotnull()
+            return short if self.type == "TIMESTAMPTZ" else short & ~call("contains", text, "+") & ~text.like("%:%-%")
         return None
 
 
-def _fits_double(text: str) -> bool:
+def fits_double(text: str) -> bool:
     value = float(text)
     return (
         "e" in text.lower()
@@ -120,13 +136,12 @@ def _fits_double(text: str) -> bool:
 
 
 def _long_double(text: Expression) -> Expression:
-    """Is `_fits_double` for the scan."""
+    """Is `fits_double` for the scan."""
     value = text.try_cast(DOUBLE)
     printed = (call("abs", value) < PRINTED_BELOW) & (call("strlen", call("trim", text, "-0.")) <= PRINTED_DIGITS + 1)
     same = call("printf", "%.*f", call("strlen", call("split_part", text, ".", 2)), value) == text
-    return choose(
-        printed, value, choose(call("regexp_matches", text, "[eE]") | same | (call("concat", value) == text), value)
-    )
+    shortest = text.isin(value.cast(VARCHAR), call("to_json", value).cast(VARCHAR))  # the JSON reader respells 7.1e17
+    return choose(printed, value, choose(call("regexp_matches", text, "[eE]") | same | shortest, value))
 
 
 @cache
@@ -216,6 +231,8 @@ NUMBERS = (
     *_fractions(".", "," + _SPACES),
     *_fractions(",", "." + _SPACES),
 )
+ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
+"""No column gets this notation, because it would drop digits and plus signs."""
 UUID = Notation(type="UUID", pattern="[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _ISO = (
     Notation(type="TIME", pattern=_TIME),

@@ -32,7 +32,8 @@ SAMPLE_FILES = 32
 SAMPLE_ROWS = 20_480
 SAMPLE_BYTES_MIN, SAMPLE_BYTES_MAX = MIB, 32 * MIB
 SCANS_MAX = 100
-SEPARATE_COLUMNS_MAX = 32
+SEPARATE_COLUMNS_MAX, SEPARATE_COLUMN_BYTES = 128, 2 * MIB
+"""A column is converted faster by an expression of its own, for which it needs this much memory in each thread."""
 COLUMNS_MAX = 20_000
 
 
@@ -135,8 +136,11 @@ class Source:
             for name, one in conversions.items()
             if one.type != VARCHAR and self.usage.needs(name)
         ]
-        if len(needed) <= SEPARATE_COLUMNS_MAX:
-            return scan, values | {one.name: one.checked() for one in needed}
+        limits = self.query.limits
+        if len(needed) <= min(SEPARATE_COLUMNS_MAX, limits.memory_bytes // limits.threads // SEPARATE_COLUMN_BYTES):
+            casts = {f"read#cast{number}": one for number, one in enumerate(needed)}
+            scan = scan.select(StarExpression(), *(one.text.try_cast(one.type).alias(at) for at, one in casts.items()))
+            return scan, values | {one.name: one.checked(cast=col(at)) for at, one in casts.items()}
         lists = {f"read#batch{number}": batch for number, batch in enumerate(batches(needed))}
         for name, batch in lists.items():
             values |= {one.name: call("list_extract", col(name), at) for at, one in enumerate(batch, 1)}

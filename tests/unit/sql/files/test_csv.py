@@ -87,6 +87,10 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
         (b"x,,y\na,b,c\n1,2,3\n", "line 2", "skip => 1", (1, 2, 3)),
         (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
         (b"a,b;c\nd,e;f\n", "separated", "delim => ';'", ("d,e", "f")),
+        (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
+        (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
+        (b"x,n/a\ny,2\n", "line 1", "header => false", ("y", "2")),
+        (b"Report\n\nprice\n4\n", "line 3", "skip => 2", (4,)),
     ],
 )
 def test_the_error_advises_an_option_that_works(data: bytes, said: str, option: str, last: tuple[object, ...]) -> None:
@@ -178,3 +182,41 @@ def test_a_long_line_is_refused_until_the_limit_is_raised(length: int) -> None:
         files.run("SELECT count(a) FROM read('b/*')")
     assert "max_line_size" in caught.value.hint
     assert files.run("SELECT length(a) FROM read('b/*', max_line_size => 21000000)") == [(length,), (1,)]
+    assert files.run("FROM read('b/*', ignore_errors => true)") == [("y",)]
+
+
+@pytest.mark.parametrize("long", [b"x" * 99, b'"a""\n,",' * 20, b'5" b, "' + b'\r\n""' * 30 + b'"'])
+def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> None:
+    dialect = Dialect(delimiter=",", quote='"', escape='"', comment="")
+    normalizer, data = LineNormalizer(dialect, b"\n", header=b"", keep_empty=False), b'a\n%s\r\n"b"\n%s' % (long, long)
+    for step in range(1, 30):
+        chunks = (data[at : at + step] for at in range(0, len(data), step))
+        assert b"".join(normalizer.blocks(chunks, "b/t.csv", 20, lenient=True)) == b'a\n"b"\n'
+    with pytest.raises(DwError, match="more than 20 bytes"):
+        list(normalizer.blocks([b'"' + b"a\n" * 30], "b/t.csv", 20, lenient=True))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("odd", "text", "option"),
+    [
+        ("n/a", "SELECT max(b) FROM @", "nullstr => ['', 'n/a']"),
+        ("#N/A", "SELECT b AS c FROM @ ORDER BY c DESC", "nullstr => ['', '#N/A']"),
+        ("-", "SELECT b FROM @ WHERE b > '9'", "nullstr => ['', '-']"),
+        ("+1.5", "SELECT b FROM @ ORDER BY 1 DESC", "types => {'b': 'DOUBLE'}"),
+        ("0." + "3" * 28, "SELECT b FROM @ ORDER BY ALL DESC", "types => {'b': 'DOUBLE'}"),
+    ],
+)
+def test_numbers_are_not_sorted_as_text(odd: str, text: str, option: str) -> None:
+    files = InProcess({"b/t.csv": f"a,b\nx,9\ny,10\nz,{odd}".encode()})
+    with pytest.raises(DwError, match=r"the column 'b' of b/t\.csv") as caught:
+        files.run(text.replace("@", "read('b/*')"))
+    assert option in caught.value.hint
+    assert files.run(text.replace("@", f"read('b/*', {option})"))[0] == (10,)
+    assert files.run("SELECT TRY_CAST(b AS INT) AS b FROM read('b/*') ORDER BY b DESC, a")[0] == (10,)
+
+
+def test_numbers_are_not_sorted_as_text_when_the_sample_has_none() -> None:
+    files = InProcess({"b/t.csv": b"a,b\n" + (b"x" * 1000 + b",\n") * 600 + b"y,9\nz,10"})
+    with pytest.raises(DwError, match="empty in the sampled rows"):
+        files.run("SELECT max(b) FROM read('b/*', sample_size => 1)")

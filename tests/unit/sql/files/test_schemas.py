@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import datetime as dt
 import json
+from decimal import Decimal
 
 import pyarrow as pa
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.sql.worker.files.json_fractions import with_long_fractions_quoted
+from dwd.sql.worker.files.source import SEPARATE_COLUMNS_MAX
 from tests.twins.lying_files import parquet
 from tests.twins.sql_in_process import InProcess
 from tests.twins.sql_worker import Sql
@@ -104,13 +107,14 @@ def test_a_declared_integer_is_not_rounded(form: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "json"])
-def test_a_wide_table_fits_the_memory_of_a_query(sql: Sql, form: str) -> None:
-    row = {"name": "x"} | {f"c{at}": at + 0.5 for at in range(1000)}
+@pytest.mark.parametrize("width", [SEPARATE_COLUMNS_MAX, 1000])
+def test_a_wide_table_fits_the_memory_of_a_query(sql: Sql, form: str, width: int) -> None:
+    row = {"name": "x"} | {f"c{at}": at + 0.5 for at in range(width)}
     assert sql.run("FROM read('b/*')", files={f"b/t.{form}": file_of(form, **row)}).rows == [list(row.values())]
 
 
 def test_the_error_in_a_wide_table_names_its_column() -> None:
-    row = {f"c{at}": at for at in range(40)}
+    row = {f"c{at}": at for at in range(140)}
     data = file_of("json", **row) * 100 + file_of("json", c7=0.5)
     with pytest.raises(DwError, match=r"'0\.5' in the column 'c7'"):
         InProcess({"b/t.json": data}).run("FROM read('b/*', sample_size => 1)")
@@ -125,3 +129,53 @@ def test_deeply_nested_json_fits_the_memory_of_a_query(sql: Sql) -> None:
 def test_many_different_headers_fit_the_memory_of_a_query(sql: Sql) -> None:
     files = {f"b/{at}.csv": b"a,c%d\n1,2" % at for at in range(40)}
     assert sql.run("SELECT count(a) FROM read('b/*')", files=files).rows == [[40]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("late", ["12345678901234567.25", "-1.123456789012345678"])
+def test_a_long_json_fraction_is_not_rounded_after_the_sample(late: str) -> None:
+    files = InProcess({"b/t.json": b'{"a":0.5,"b":1.5}\n' * 100 + b'{"a":%s,"b":2.5}' % late.encode()})
+    for columns in ("*", "a"):
+        with pytest.raises(DwError, match=f"'{late}' in the column 'a'"):
+            files.run(f"SELECT {columns} FROM read('b/*', sample_size => 1)")
+    assert files.run("SELECT max(b) FROM read('b/*', sample_size => 1)") == [(2.5,)]
+    assert files.run("FROM read('b/*')")[-1] == (Decimal(late), 2.5)
+    assert files.run("FROM read('b/*', columns => {'a': 'TEXT'})")[-1] == (late,)
+
+
+def test_long_fractions_are_quoted_only_outside_strings_wherever_the_chunks_end() -> None:
+    form, long = b'["\\\\",@,"\\" #,",@,\n"a #",0.30000000000000004,#e5]\n@', b"-0.12345678901234567890123"
+    data = form.replace(b"@", long).replace(b"#", long)
+    for step in range(1, len(data)):
+        found = with_long_fractions_quoted(data[at : at + step] for at in range(0, len(data), step))
+        assert b"".join(found) == form.replace(b"@", b'"#"').replace(b"#", long)
+
+
+def test_a_large_double_in_json_is_read() -> None:
+    large = 7.365541824680749e17
+    assert InProcess({"b/t.json": file_of("json", a=large)}).run("FROM read('b/*')") == [(large,)]
+
+
+def test_a_column_is_checked_when_only_a_method_call_names_it() -> None:
+    with pytest.raises(DwError, match=r"'0\.5' in the column 'a'"):
+        InProcess({"b/t.csv": b"a\n0.5"}).run("SELECT a.abs() FROM read('b/*', types => {'a': 'INT'})")
+
+
+def test_json_numbers_among_strings_are_not_sorted_as_text() -> None:
+    files = InProcess({"b/t.json": b'{"a":9} {"a":10} {"a":"n/a"}'})
+    with pytest.raises(DwError, match="a string among numbers"):
+        files.run("SELECT max(a) FROM read('b/*')")
+    assert files.run("SELECT max(TRY_CAST(a AS DOUBLE)) FROM read('b/*')") == [(10,)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("late", [b"5", b'{"a":null,"a":null}', b'{"a":"x"}', b'{"a":[1]}'])
+def test_a_late_json_value_that_is_no_proper_object_is_refused(late: bytes) -> None:
+    files = InProcess({"b/t.json": b'{"a":{"x":1}}\n{"a":null}\n' * 50 + late})
+    with pytest.raises(DwError, match=r"b/t\.json has"):
+        files.run("FROM read('b/*', sample_size => 1)")
+    assert files.run("FROM read('b/*', sample_size => 1, ignore_errors => true)")[-3:] == [
+        ({"x": 1},),
+        (None,),
+        (None,),
+    ]
