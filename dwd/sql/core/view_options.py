@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from typing import cast
 
 import yaml
 
@@ -64,7 +65,7 @@ def _readings(text: str) -> Iterator[Option]:
         yield text[1:-1].replace("''", "'")
     if text.startswith(("[", "{")) and text.count("[") + text.count("{") <= _BRACKETS_MAX:
         try:
-            node = yaml.compose(text, yaml.SafeLoader)
+            node = cast("yaml.Node", yaml.compose(text, yaml.SafeLoader))  # only an empty text gives None
         except (yaml.YAMLError, ValueError, OverflowError):
             return
         pairs = isinstance(node, yaml.MappingNode)

@@ -20,7 +20,7 @@ _FRACTION = re.compile(rb"(?<![\w.+-])(?=[-\d.]{16})-?\d++\.\d++(?![eE.])")
 def with_long_fractions_quoted(chunks: Iterable[bytes]) -> Iterator[bytes]:
     in_string = False
     for block in _between_tokens(chunks):
-        parts, start = [], 0
+        parts, start = list[bytes](), 0
         if _SUSPECT.search(block) and _LONG.search(block):
             for number in _FRACTION.finditer(block):
                 if not fits_double(number[0].decode()):

@@ -153,7 +153,7 @@ def test_long_fractions_are_quoted_only_outside_strings_wherever_the_chunks_end(
 
 def test_a_large_double_in_json_is_read() -> None:
     large = 7.365541824680749e17
-    assert InProcess({"b/t.json": file_of("json", a=large)}).run("FROM read('b/*')") == [(large,)]
+    assert InProcess({"b/t.json": file_of("json", a=large, A=None)}).run("FROM read('b/*')") == [(large, None)]
 
 
 def test_a_column_is_checked_when_only_a_method_call_names_it() -> None:
