@@ -23,7 +23,7 @@ class Dialect(StrEnum):
 
     DUCKDB = "duckdb"
     POSTGRES = "postgres"
-    """As DUCKDB, with PostgreSQL's catalogue and the functions that its clients call."""
+    """As DUCKDB, with PostgreSQL's meaning of expressions, its catalogue and the functions that its clients call."""
 
 
 class Mode(StrEnum):

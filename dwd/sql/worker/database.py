@@ -9,12 +9,14 @@ import duckdb
 
 from dwd.base.units import KIB
 from dwd.sql.core.frames import LANES
-from dwd.sql.core.statements import Limits
+from dwd.sql.core.statements import Dialect, Limits
 from dwd.sql.worker.files.system import SCHEME, FoundFiles
 from dwd.sql.worker.spills import DIRECTORY, Spills
 
 ACCOUNTED_SHARE = 0.7
 """The share of a query's memory at which DuckDB spills. The rest is for what DuckDB does not count."""
+POSTGRES_SETTINGS = "SET default_null_order = 'postgres'; SET ieee_floating_point_ops = false"
+"""NULL sorts as the largest value, and a division by zero or the root of a negative number is an error."""
 
 
 def connect(files: FoundFiles, spills: Spills) -> duckdb.DuckDBPyConnection:
@@ -50,11 +52,15 @@ def connect(files: FoundFiles, spills: Spills) -> duckdb.DuckDBPyConnection:
     return connection
 
 
-def lock(connection: duckdb.DuckDBPyConnection, spills: Spills, limits: Limits) -> None:
+def lock(
+    connection: duckdb.DuckDBPyConnection, spills: Spills, limits: Limits, dialect: Dialect = Dialect.DUCKDB
+) -> None:
     """Sets the limits of one query. No setting can be changed afterwards."""
     spills.bytes_max = limits.temporary_bytes
     connection.execute("SET memory_limit = ?", [f"{int(limits.memory_bytes * ACCOUNTED_SHARE)}B"])
     connection.execute("SET max_temp_directory_size = ?", [f"{limits.temporary_bytes}B"])
     connection.execute("SET threads = ?", [limits.threads])
     connection.execute("SET async_threads = ?", [min(limits.threads, LANES)])
+    if dialect is Dialect.POSTGRES:
+        connection.execute(POSTGRES_SETTINGS)
     connection.execute("SET lock_configuration = true")

@@ -11,12 +11,14 @@ from dwd.sql.guard.check import check
 from dwd.sql.guard.watch import inspect
 from dwd.sql.worker import database, sandbox
 from dwd.sql.worker.answering import Compiled, answer
+from dwd.sql.worker.coercion import with_exact_parameters
 from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.failures import explained
 from dwd.sql.worker.files.binding import bind_files
 from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.numbers import require_exact
 from dwd.sql.worker.postgres.dialect import check_postgres
+from dwd.sql.worker.postgres.translation.translator import translated
 from dwd.sql.worker.query import Query
 from dwd.sql.worker.spills import Spills
 from dwd.sql.worker.tables.binding import bind_tables
@@ -31,7 +33,7 @@ def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
-        database.lock(connection, spills, limits)
+        database.lock(connection, spills, limits, order.statement.dialect)
         query = Query(
             connection=connection,
             files=files,
@@ -53,8 +55,11 @@ def compiled(query: Query) -> Compiled:
     else:
         checked = check(query.statement, query.catalogue)
         position = checked.position
-    require_exact(query.connection, checked.values)
     bind_files(query, checked)
+    if query.statement.dialect is Dialect.POSTGRES:
+        checked, position = translated(query.connection, checked, position)
+    checked = with_exact_parameters(query.connection, checked, query.statement.dialect)
+    require_exact(query.connection, checked.values)
     scans = bind_tables(query.connection, checked, query.daemon.scan)
     return Compiled(
         text=checked.text,

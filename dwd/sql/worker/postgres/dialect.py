@@ -16,6 +16,7 @@ from dwd.sql.worker.postgres.contents import Contents
 from dwd.sql.worker.postgres.functions import FUNCTIONS, define
 from dwd.sql.worker.postgres.relations import COLUMNS, INFORMATION, table_of
 from dwd.sql.worker.postgres.rewriting import INFORMATION_SCHEMA, Rewriting
+from dwd.sql.worker.postgres.translation.columns import SET_FUNCTIONS
 from dwd.sql.worker.query import Query
 
 _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".")): name for name in COLUMNS}
@@ -36,7 +37,7 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         qualifiers=frozenset({(SCHEMA,), (DATABASE, SCHEMA)}),
         relations=frozenset(_RELATIONS),
         functions=functions,
-        table_functions=functions & {"pg_get_keywords"},
+        table_functions=functions & {"pg_get_keywords"} | SET_FUNCTIONS,
     )
     try:
         checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)

@@ -1,4 +1,4 @@
-"""Edits the few forms that PostgreSQL's clients write and DuckDB does not read. All else stays as the caller wrote it.
+"""Edits the few forms that PostgreSQL's clients write and DuckDB does not read.
 
 Invariants: an edit holds only constants, never a value. The guard checks the edited text, so no edit is trusted.
 """
@@ -6,7 +6,6 @@ Invariants: an edit holds only constants, never a value. The guard checks the ed
 from __future__ import annotations
 
 import datetime as dt
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -21,11 +20,8 @@ INFORMATION_SCHEMA = "information"
 
 _NOTHING = Token(Kind.SIGN, "", 0, 0)
 _NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
-_TYPES = {"name": "VARCHAR", "jsonb": "JSON"}
+_TYPES = {"name": "VARCHAR"}
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
-_ELEMENT = re.compile(r'"(?>[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?>\s++[^\s,"{}\\]++)*+)')
-_SPECIAL = re.compile(r"['()\[\]]")
-"""DuckDB's lists give these a meaning, and PostgreSQL's arrays do not."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
 """A value of this class has the declared type without a cast. Tables can push such a parameter down."""
@@ -39,6 +35,8 @@ class Rewriting:
         self.values = dict(statement.parameters)
         self.names = {token.name for token in self._tokens}
         """All that the edited text may call."""
+        if "format" in self.names:
+            self.names.add("quote_ident")  # for %I
         self._aliases = {one.name for index, one in enumerate(self._tokens) if self._at(index + 1).word != "."}
         """A schema's name that also stands alone is an alias, and hides the schema's tables."""
         self.edits: list[Edit] = []
@@ -58,8 +56,8 @@ class Rewriting:
                 clauses[-1] = word
             if token.kind is Kind.PARAMETER:
                 yield from self._parameter(index)
-            elif token.kind is Kind.STRING:
-                yield from self._array_literal(index)
+            elif word in {"->", "#"}:
+                yield from self._json_operator(index)
             elif word == "::":
                 yield from self._cast(index)
             elif word == "string_to_array" and clauses[-1] == "from" and self._at(index - 1).word in {"from", ","}:
@@ -97,14 +95,13 @@ class Rewriting:
             yield Edit(start, start, f" {function}(")
             yield Edit(cast.start, kind.end, ")")
 
-    def _array_literal(self, index: int) -> Iterator[Edit]:
+    def _json_operator(self, index: int) -> Iterator[Edit]:
+        """DuckDB gives -> the lowest precedence, and cannot read #>. It reads other names as PostgreSQL reads these."""
         token = self._at(index)
-        if token.text.startswith("'{") and token.text.endswith("}'") and self._is_array(index):
-            yield Edit(token.start + 1, token.start + 2, "[")
-            for element in _ELEMENT.finditer(token.text, 2, len(token.text) - 2):
-                if _SPECIAL.search(element["bare"] or ""):
-                    yield from (Edit(token.start + edge, token.start + edge, '"') for edge in element.span())
-            yield Edit(token.end - 2, token.end, "]'" if self._at(index + 1).word == "::" else "]'::VARCHAR[]")
+        for written, name in (("->", "~>"), ("#>>", "~/>>"), ("#>", "~/>")):
+            if self._statement.text.startswith(written, token.start) and self._at(index - 1).word != "<":
+                yield Edit(token.start, token.start + len(written), f" {name} ")
+                return
 
     def _parameter(self, index: int) -> Iterator[Edit]:
         """Casts a parameter to its declared type, so that a description of the result holds for any value."""
@@ -117,11 +114,12 @@ class Rewriting:
         number = int(name) if name.isascii() and name.isdigit() and len(name) < 6 else 0
         kind = BY_OID.get(oids[number - 1]) if 0 < number <= len(oids) else None
         if kind is not None and _needs_cast(kind, value) and self._at(index - 1).word not in {"=>", ":="}:
+            target = kind.duckdb.replace("FLOAT", "REAL")  # PostgreSQL's float is a double
             if self._at(index + 1).word == "[":  # the subscript would be read as a part of the type
                 yield Edit(token.start, token.start, "(")
-                yield Edit(token.end, token.end, f"::{kind.duckdb})")
+                yield Edit(token.end, token.end, f"::{target})")
             else:
-                yield Edit(token.end, token.end, f"::{kind.duckdb} ")
+                yield Edit(token.end, token.end, f"::{target} ")
 
     def _is_array(self, index: int) -> bool:
         """Returns whether the token stands where only an array can: in ANY or ALL, or before a cast to one."""

@@ -35,12 +35,13 @@ from dwd.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NU
 from dwd.sql.worker.encoders.base import Encoded, Values, columns_of, joined
 from dwd.sql.worker.encoders.lines import finite
 from dwd.sql.worker.postgres.nested_json import unquoted, with_strings
+from dwd.sql.worker.postgres.translation.text_forms import corrections
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
 _NULL = (-1).to_bytes(4, signed=True)
 _NEEDS_QUOTES = re.compile(rb'^$|^null$|[\s{},"\\]', re.IGNORECASE)
 _INTERVAL = re.compile(
-    r"(?:(-?\d+) years? ?)?(?:(-?\d+) mons? ?)?(?:(-?\d+) days? ?)?(?:(-?)(\d+):(\d+):(\d+)(?:\.(\d+))?)?"
+    r"(?:(-?\d+) years? ?)?(?:(-?\d+) mons? ?)?(?:([-+]?\d+) days? ?)?(?:([-+]?)(\d+):(\d+):(\d+)(?:\.(\d+))?)?"
 )
 
 
@@ -54,8 +55,8 @@ class PostgresEncoder:
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = spread(self._binary, len(self._kinds))
-        each = zip(map(_flat, columns_of(relation), relation.types), self._kinds, self._binary, strict=True)
-        return relation.project(*(_selected(column, kind, binary=binary) for column, kind, binary in each))
+        each = zip(map(_flat, columns_of(relation), relation.types), self._types, self._binary, strict=True)
+        return relation.project(*(_selected(column, str(kind), binary=binary) for column, kind, binary in each))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
@@ -95,14 +96,18 @@ def _holds_json(kind: DuckDBPyType) -> bool:
     return str(with_strings(kind)) != str(kind)
 
 
-def _selected(column: Expression, kind: PgType, *, binary: bool) -> Expression:
-    """Returns what DuckDB computes of a column."""
+def _selected(column: Expression, source: str, *, binary: bool) -> Expression:
+    """Returns what DuckDB computes of a column, whose type in DuckDB is `source`."""
+    kind = type_of(source)
     if kind.element is not None:
-        element = _selected(ColumnExpression("element"), kind.element, binary=binary)
+        element = _selected(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
         return FunctionExpression("list_transform", column, LambdaExpression("element", element))
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
-        return _AS_TEXT.get(kind.name, _text)(value)
+        text = _AS_TEXT.get(kind.name, _text)(value)
+        for pattern, replacement in corrections(source):
+            text = _call("regexp_replace", text, pattern, replacement, "g")
+        return text
     if kind.name == "uuid":
         return FunctionExpression("unhex", _call("replace", _text(value), "-", ""))
     return _text(value) if kind.name == "json" else value
@@ -205,21 +210,11 @@ def _float(value: Expression) -> Expression:
     )
 
 
-def _moment(value: Expression) -> Expression:
-    """DuckDB names the era after the date, and PostgreSQL at the very end."""
-    return _call("regexp_replace", _text(value), r" \(BC\)(.*)", r"\1 BC")
-
-
 _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
     "bool": lambda value: _call("regexp_extract", _text(value), "."),
     "bytea": lambda value: FunctionExpression("||", ConstantExpression("\\x"), _call("lower", _call("hex", value))),
     "float4": _float,
     "float8": _float,
-    "numeric": lambda value: _call("regexp_replace", _text(value), r"^(-?)\.", r"\10."),
-    "date": _moment,
-    "timestamp": _moment,
-    "timestamptz": _moment,
-    "interval": lambda value: _call("replace", _text(value), "month", "mon"),
 }
 _FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _numeric, "interval": _interval}
 """The types whose binary form is made from their text."""

@@ -24,7 +24,7 @@ _CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE"})
 _FUNCTIONS = frozenset(
     {"+", "-", "*", "/", "//", "||", "concat", "lower", "upper", "trunc", "now", "today", "date_trunc", "time_bucket"}
     | {"epoch_ms", "to_timestamp", "to_years", "to_months", "to_weeks", "to_days", "to_hours", "to_minutes"}
-    | {"to_seconds", "to_milliseconds"}
+    | {"to_seconds", "to_milliseconds", "to_microseconds", "microsecond", "round", "replace", "regexp_replace"}
 )
 """Each gives the same for the same arguments, throughout a transaction."""
 _CLOCK_WORDS = frozenset({"current_timestamp", "current_date"})

@@ -68,7 +68,7 @@ EDGES = {
         struct.pack("!q", -730_120 * 86_400 * 10**6),
     ),
     "TIME '24:00:00'": (b"24:00:00", struct.pack("!q", 86_400 * 10**6)),
-    "INTERVAL '-14 months'": (b"-1 year -2 mons", struct.pack("!qii", 0, 0, -14)),
+    "INTERVAL '-14 months'": (b"-1 years -2 mons", struct.pack("!qii", 0, 0, -14)),
     "to_microseconds(9223372036854775807)": (b"2562047788:00:54.775807", struct.pack("!qii", 2**63 - 1, 0, 0)),
     "0.5::DECIMAL(3,3)": (b"0.500", struct.pack("!HhHHHH", 2, 0, 0, 3, 0, 5000)),
     "-0.0::DOUBLE": (b"-0", struct.pack("!d", -0.0)),

@@ -1,0 +1,1 @@
+"""Translates expressions that mean one thing to PostgreSQL and another to DuckDB."""

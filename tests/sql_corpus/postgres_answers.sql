@@ -1,0 +1,891 @@
+-- What tests/integration/test_sql_postgres_answers.py asks both PostgreSQL and dwd, one case a line.
+-- An expression is computed for each row of the table t, which postgres_answers.py defines.
+-- "-- with" gives parameters as JSON. "-- refused" marks what PostgreSQL answers and dwd refuses.
+-- "-- differs" marks the differences that docs/design/sql-postgres-dialect.md lists.
+
+-- Arithmetic
+7 / 2
+-7 / 2
+i / 2
+b / 1024 / 1024
+i / 2.0
+n / 3
+f / 2
+1 / 0
+i / 0
+n / 0
+f / 0
+1.0 / 0
+10 / i
+10 / nullif(i, 0)
+i % 0
+n % 0
+i % 3
+n % 2
+mod(i, 3)
+div(n, 2)
+case when i <> 0 then 10 / i end
+0.3 / 0.1 = 3
+floor(0.3 / 0.1)
+100.0 * i / 8
+i + '1'
+i / '2'
+n * '1.005'
+2147483647 + 1
+b * b
+n * n
+n + i
+-n
+0.1 + 0.2
+f * 3
+r * 3
+r = 0.1
+r + n
+2 ^ 10
+2 ^ 3 ^ 2
+power(n, 2)
+power(0, -1)
+power(-8, 0.5)
+exp(1000::float8)
+sqrt(-1)
+sqrt(abs(i))
+cbrt(27)
+ln(0)
+log(100)
+log(2, 8)
+exp(1)
+pi()
+abs(n)
+@ i
+sign(n)
+sign(f) / 2
+i & 3
+i | 8
+~i
+1 << 4
+i >> 1
+i # 1 -- refused
+gcd(i, 21)
+lcm(4, 6)
+factorial(5) / 7
+1e3
+1.5e-3
+1e-1 + 2e-1 = 0.3
+b / 1e6
+12345678901234567890 / 1000 > 0
+greatest(i, 1, null)
+least(n, f)
+width_bucket(n, 0, 10, 5)
+degrees(atan2(1, 1))
+
+-- Rounding and casts
+round(2.5)
+round(2.5::float8)
+round(n)
+round(f)
+round(n, 1)
+round(n, 4)
+round(n, -1)
+round(i, 2)
+round(i) / 2
+trunc(i) / 2
+floor(i) / 2
+round(5 / 2.0)
+(5 / 2.0)::int
+round(2.01 / 2, 2)
+round(100.0 * i / 3, 2)
+round(f::numeric, 5)
+round(1.0049::float8::numeric, 2)
+trunc(n)
+trunc(n, 1)
+trunc(2.3 / 2, 2)
+ceil(n)
+ceiling(f)
+floor(n)
+n::int
+f::int
+2.5::int
+'2.5'::int
+' 12 '::int
+'1e2'::int
+''::int
+k::int
+k::numeric
+k::float8
+i > '2.5'
+i = '7'
+n = '2.501'
+n between '2.501' and '3'
+i in ('7', '0')
+coalesce(n, '1.234')
+1.23456::numeric
+'1.23456'::numeric
+cast(n as decimal)
+b::numeric
+i::numeric / 2
+f::numeric
+(f / 7)::numeric
+f::numeric * k::numeric
+f::numeric::text
+n::numeric(8, 1)
+n::numeric(2, 1)
+n::numeric(8)
+1.005::float8::numeric(5, 2)
+'NaN'::numeric -- refused
+0.123456789::float
+b::float
+cast(n as float(53))
+n::real
+70000::smallint
+'abcdef'::varchar(3)
+s::varchar(2)
+cast(s as character varying(4))
+s::char
+s::char(6)
+s::char(6) || '|'
+length('a'::char(3))
+'a'::char(3) = 'a '
+b::varchar(2)
+'yes'::bool
+'off'::boolean
+' t '::bool
+'maybe'::bool
+o::int
+i::bool
+o = 't'
+'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'::uuid
+x'1f'::int -- refused
+b'101'
+5::bit(4) -- refused
+pg_typeof(i)
+pg_typeof(s)
+pg_typeof(n)
+pg_typeof(f)::text
+
+-- Text forms
+i
+n
+f
+r
+s
+d
+ts
+tz
+a
+w
+y
+o
+null
+true
+f::text
+n::text
+o::text
+a::text
+w::text
+y::text
+tz::text
+0.5::numeric(2, 2)::text
+1e15::float8
+1234567890123456::float8
+1e-5::float8
+1e100::float8
+1234567::real
+'inf'::float8::text
+'nan'::float8
+'v' || f
+'v' || o
+concat(s, o, f, a)
+concat_ws('-', s, i, o)
+row(1, 'a b', null)
+(i, s)::text
+array[true, false]::text
+array[[1, 2], [3, 4]] -- differs
+
+-- Byte strings
+'\x616263'::bytea
+bytea '\x00ff'
+cast('a\000\\b' as bytea)
+'é'::bytea
+E'\\x4142'::bytea
+'\x6'::bytea
+'\x'::bytea
+y = '\x616263'
+y in ('\x00ff', 'abc')
+y || '\x0102'
+('\x' || '6162')::bytea
+length(y)
+octet_length(y)
+encode(y, 'hex')
+encode(y, 'base64')
+encode(repeat('a', 60)::bytea, 'base64')
+decode('6162', 'hex')
+decode('YWJj', 'base64')
+md5(y)
+sha256(y)
+encode(sha256('abc'), 'hex')
+convert_to(s, 'UTF8')
+convert_from('\x6162', 'UTF8')
+array['\x6162']::bytea[]
+
+-- Patterns
+'my_file' like 'my\_f%'
+s like 'my\_%'
+s not like '%\%%'
+s ilike 'MY\_%'
+s not ilike 'MY\_%'
+s like '%\\%'
+s like 'B%'
+s ~~ 'my\_%'
+s like s
+s like 'my' || '\_%'
+s like 'my!_%' escape '!'
+s like '%\%' escape ''
+s ilike '%ÄR%'
+'é_' like '_\_'
+'É_' ilike '_\_'
+s like null
+s like any(array['B%', 'm%']) -- refused
+'Bonn' similar to 'B%'
+s similar to '(B|m)%'
+s not similar to 'B_n+'
+s similar to 'B.*'
+s similar to '[A-C]on{2}'
+s similar to 'my\_%'
+s similar to 'B' || '%'
+'%' similar to '[%_]'
+'12' similar to '\d+'
+s similar to 'my!_%' escape '!' -- refused
+s ~ 'on'
+s ~* '^b'
+s !~ 'n$'
+s !~* 'FILE'
+s ~ '\yfile\y' -- refused
+s ~ '\bBonn' -- refused
+E'a\nb' ~ 'a.b'
+'Ärger' ~ '^\w+$'
+'é' ~ '[[:alpha:]]'
+'é-' ~ '^[\w-]+$'
+s ~ '(n)\1' -- refused
+s ~ k
+regexp_replace(s, 'n', 'x')
+regexp_replace(s, '[aeiou]', '', 'gi')
+regexp_replace(s, '(.)(.)', '\2\1')
+regexp_replace(s, 'n+', '<\&>')
+regexp_replace(s, '\W', '', 'g')
+regexp_replace(E'a\nb', '^', '>', 'gn')
+regexp_replace('abc', 'a|ab', '')
+regexp_match(s, '(.)(n+)')
+regexp_match(s, 'o.')
+regexp_matches(s, '(o)(n)')
+regexp_matches(s, '[a-f]', 'g')
+regexp_split_to_array(s, '[_ ]')
+regexp_split_to_table('a b', '\s+')
+regexp_like(s, 'on')
+regexp_count(s, 'n')
+regexp_substr(s, 'n+')
+substring(s from 'o.')
+substring(s from '_(.*)')
+substring('a2b' from '2')
+
+-- Strings
+length(s)
+char_length(s)
+octet_length(s)
+bit_length(s)
+upper(s)
+lower(s)
+upper('ß')
+initcap(s)
+substring(s from 2 for 3)
+substring(s, 0, 3)
+substring(s, -1, 4)
+substr(s, -2)
+substr(s, i, 2)
+substr(s, 2, -1)
+substring(s for 2)
+left(s, -1)
+right(s, i)
+lpad(s, 6, 'xy')
+lpad(s, 6)
+rpad(s, 6)
+trim(s)
+trim(both 'Bn' from s)
+trim(chr(160) || 'a ')
+ltrim(s)
+rtrim(s, 'n')
+btrim(s, 'n')
+position('n' in s)
+strpos(s, '')
+replace(s, '', 'x')
+replace(s, 'n', 'm')
+translate(s, 'no', 'x')
+overlay(s placing 'x' from 2 for 2)
+split_part(s, '_', 2)
+split_part(s, '_', -1)
+split_part(s, '_', 0)
+split_part(s, '', 1)
+repeat(s, i)
+reverse(s)
+ascii(s)
+chr(228)
+chr(0)
+md5(s)
+to_hex(255)
+to_hex(i)
+starts_with(s, 'B')
+s || null
+s || i
+format('%s has %s%%', s, i)
+format('%I = %L', 'a b', s)
+format('%2$s %1$s', 1, 2)
+format('%5s', i)
+quote_literal(s)
+quote_nullable(s)
+quote_ident(s)
+E'a\tb\x41\101'
+E'\u00e4'
+$$it's$$
+s < 'a'
+nullif(s, '')
+coalesce(s, 'none')
+pg_size_pretty(b)
+to_char(n, '999.99') -- refused
+to_number('12', '99') -- refused
+
+-- Dates and times
+d + 1
+d - date '2020-01-01'
+(d - date '2020-01-01') / 7
+d - '2020-01-01'
+d + interval '1 month'
+ts + '1 day'
+ts - timestamp '2022-01-01 12:00'
+tz - timestamptz '2022-01-01 12:00+00'
+d + time '10:00'
+ts::date
+ts::time
+tz::date
+ts::timestamp(0)
+ts::timestamp(1)
+tz::timestamptz(0)
+ts::time(0) -- refused
+ts > '2022-01-01'
+d = '2024-02-29 10:00'
+'2024-01-01 10:00+02'::timestamp
+'2024-01-01T10:00:00+02:00'::timestamptz
+'2024-02-30'::date
+'01/02/03'::date
+'1/2/2024'::date
+'20240102'::date
+'Jan 2, 2024'::date -- refused
+'infinity'::date
+'epoch'::timestamp
+'2024-01-01 00:00:00.1234567'::timestamp
+time '23:00' + interval '2 hours'
+tz at time zone 'Europe/Berlin'
+ts at time zone 'America/New_York'
+tz at time zone 'UTC+2'
+tz at time zone '+02'
+tz at time zone 'CET'
+tz at time zone 'PST'
+d at time zone 'Europe/Berlin'
+extract(year from d)
+extract(year from d) / 10
+extract(month from ts) / 5
+extract(dow from d)
+extract(isodow from d)
+extract(doy from d)
+extract(week from d)
+extract(quarter from tz)
+extract(century from d)
+extract(second from ts)
+extract(milliseconds from ts)
+extract(microseconds from ts)
+extract(epoch from tz)
+extract(epoch from d)
+extract(epoch from ts)::bigint
+date_part('second', ts)
+date_part('hour', ts) / 2
+date_trunc('month', d)
+date_trunc('week', ts)
+date_trunc('hour', tz)
+date_trunc('century', ts)
+date_trunc('day', tz, 'Europe/Berlin')
+date_bin('15 minutes', ts, timestamp '2000-01-01')
+date(ts)
+age(ts, timestamp '2000-01-31')
+age(d, date '2022-03-31')
+make_date(2024, 2, 29)
+make_date(extract(year from d)::int, 1, 1)
+make_time(1, 2, 3.5)
+make_timestamp(2024, 1, 2, 3, 4, 5)
+to_timestamp(1700000000.5)
+to_char(ts, 'YYYY-MM-DD HH24:MI:SS.MS')
+to_char(d, 'Dy, DD Mon YY')
+to_char(tz, 'Month FMMonth FMDD "Q"Q IYYY-IW HH12 AM')
+to_char(d, 'DDth') -- refused
+to_date('29.02.2024', 'DD.MM.YYYY')
+to_timestamp('2024-01-02 03:04', 'YYYY-MM-DD HH24:MI')
+isfinite(d)
+current_date - current_date
+length(current_date::text)
+now() > tz
+
+-- Intervals
+interval '1 year 2 months 3 days 04:05:06.5'
+interval '14 months'::text
+interval '-1 day'
+interval '-1 year -1 month'
+interval '-1 day 2 hours'
+interval '-1 month 2 days 3 hours'
+interval '1 day -2 hours'
+interval '1.5 days'
+interval '1.5 months'
+interval '1.5 years'
+interval '1.5 weeks'
+interval '36 hours'
+interval '0'
+interval '90' minute
+interval '1:30'
+interval '1h 30m'
+interval '2 days ago'
+interval 'P1DT2H' -- refused
+interval '1 day' * i
+interval '1 month' * 1.5
+interval '1 day' * n
+interval '1 month' / 7
+interval '1 hour' / 0
+interval '1 day' = interval '24 hours'
+(i || ' days')::interval
+extract(epoch from interval '1 year 1 day')
+extract(day from interval '50 hours')
+date_trunc('hour', interval '1 day 02:30')
+justify_hours(interval '36 hours') -- refused
+make_interval(days => i) -- refused
+
+-- Arrays
+1 = any('{"1","2"}')
+i = any('{7,0}')
+i <> all('{7}')
+n = any('{2.501}')
+d = any('{2024-02-29}')
+s = any('{Bonn,"a b"}')
+1 = any(a)
+9 <> all(a)
+i = any(array[7, null])
+cast('{1,2}' as int[])
+'{a,"b c",NULL,"NULL"}'::text[]
+'{1.2345}'::numeric[]
+'{1.5}'::int[]
+'{}'::int[]
+array[1, 2]
+a = '{1,2,3}'
+a[1]
+a[0]
+a[-1] -- refused
+a[id - 2]
+a[2:3]
+a[:2]
+a[-1:2] -- refused
+a[1:-1] -- refused
+a || 4
+0 || a
+a || array[4]
+a || '{4}'
+a @> array[1]
+a @> '{1}'
+a <@ array[1, 2, 3, 5]
+a && array[5]
+a < array[5, 1]
+array_length(a, 1)
+cardinality(a)
+array_upper(a, 1)
+array_append(a, 1)
+array_prepend(1, a)
+array_cat(a, a)
+array_position(a, 2)
+array_position(a, null)
+array_remove(a, null)
+array_replace(a, 1, 9)
+array_to_string(a, ',')
+array_to_string(a, ',', '*')
+array_to_string(array[f], ',')
+string_to_array(s, '_')
+string_to_array(s, '')
+string_to_array(s, null)
+unnest(a)
+generate_series(1, 2)
+generate_subscripts(a, 1)
+array(select 1)
+
+-- JSON
+j::json
+j::jsonb
+j::json -> 'a'
+j::json ->> 'a'
+j::jsonb -> 'b' ->> 0
+j::json -> 'b' -> -1
+j::json ->> 'c'
+j::json -> 'c'
+j::json -> 'a' is null
+j::json ->> 'a' = '1'
+o and j::json -> 'a' is not null
+(j::json ->> 'a')::numeric
+j::json ->> '0'
+j::jsonb ->> 'b'
+'{"a.b": 1}'::json ->> 'a.b'
+'{"/a": 1, "a": 2}'::json ->> '/a'
+'{"*": 1}'::json ->> '*'
+'{"$ref": 1}'::json ->> '$ref'
+'{"a": 1.50}'::json ->> 'a' -- differs
+'{"a": 1, "a": 2}'::jsonb ->> 'a'
+'{"bb":1,"c":[1,2]}'::jsonb::text
+'{"a":1,"b":2}'::jsonb = '{"b": 2, "a": 1}'::jsonb
+j::jsonb = '[1,2]'
+'{"a": 1}'::jsonb || '{"b": 2}' -- refused
+j::jsonb @> '{"a": 1}' -- refused
+j::json #>> '{b,0}'
+j::jsonb #> array['b']
+j::jsonb#>'{b}'->-1
+j::jsonb ? 'a' -- refused
+(j::jsonb)['a']
+'{'::json
+json_typeof(j::json)
+jsonb_typeof(j::jsonb -> 'a')
+json_array_length('[1,2]')
+json_array_length(j::json)
+json_extract_path_text(j::json, 'b', '0')
+json_extract_path(j::json, 'a')
+json_build_object('i', i, 's', s, 'ts', ts)
+jsonb_build_array(i, n, o)
+to_json(s)
+to_json(ts)
+to_jsonb(tz)
+to_json(y)
+array_to_json(a)
+row_to_json(row(i, s))
+json_array_elements('[1,"a"]')
+jsonb_array_elements_text('[1,"a"]')
+json_object_keys('{"a":1,"b":2}')
+
+-- Conditions and names
+i in (7, null)
+i not in (7, null)
+i is distinct from 7
+o is not true
+o is unknown
+o and null
+not o
+i between 0 and 7
+(i, s) = (7, 'Bonn')
+(i, id) < (7, 2)
+(i, id) in ((7, 1), (0, 5))
+(i, s) is null
+(i, id) is not null
+case i when 7 then 'x' end
+case when o then 1 else i end
+exists(select 1)
+(select max(i) from t)
+(select i from t)
+(select t.i / 2)
+i as Total
+i as "Total"
+T.I
+num_nulls(i, s) -- refused
+
+-- Windows
+row_number() over (order by i desc)
+rank() over (order by o) / 2
+sum(i) over (order by id) / 2
+sum(b) over () / 7
+avg(n) over (order by id rows 1 preceding)
+lag(i, 1, 0) over (order by id)
+first_value(s) over (order by i desc)
+ntile(2) over (order by id)
+percent_rank() over (order by i)
+count(*) over ()
+json_agg(i) over (order by id)
+
+-- Aggregates
+select count(*), count(i), count(distinct o), min(s), max(d) from t
+select sum(i), sum(b), sum(n), sum(f) from t
+select sum(id) / count(*), sum(id) / 2, sum(b) / 7 from t
+select avg(i), avg(n), avg(f) from t
+select round(avg(n), 2), round(avg(id), 1) from t
+select round(avg(id)), avg(id)::int from t where id < 5
+select round(m), c / 4 from (select avg(id) m, sum(id) c from t where id < 5) x
+select sum(i), count(*), array_agg(i), json_agg(i) from t where false
+select stddev(i), variance(n), var_pop(f) from t
+select stddev(i), corr(i, f), regr_slope(i, f) from t where id = 1
+select bool_and(o), bool_or(o), every(o), bit_or(i) from t
+select string_agg(s, ',' order by s desc), array_agg(i order by i desc) from t
+select array_agg(distinct i), string_agg(distinct s, ',') from t
+select string_agg(s, null order by id) from t
+select count(*) filter (where i / 2 = 3) from t
+select percentile_cont(0.33) within group (order by n) from t
+select percentile_disc(0.5) within group (order by i) from t
+select mode() within group (order by i) from t
+select json_agg(i order by id desc), json_object_agg(id, s) from t
+select json_agg(x) from (select id, ts from t order by id) x
+select sum(k::numeric) from t
+select avg(ts - timestamp '2020-01-01') from t
+select sum(ts - timestamp '2020-01-01') from t -- refused
+
+-- Queries
+select i from t order by i
+select i from t order by i desc
+select i from t order by i desc limit 1
+select i from t order by i desc nulls last
+select s from t order by 1 desc offset 1 fetch first 2 rows only
+select b::text from t order by b
+select distinct on (o) o, i from t order by o, i desc
+select id / 2, count(*) from t group by id / 2 order by id / 2
+select round(f), f::text from t group by round(f), f::text order by 1, 2
+select o, count(*) from t group by o order by count desc, o
+select o, grouping(o), sum(i) from t group by rollup(o) order by 1, 2
+select o from t group by o having sum(id) / 2 = 2 order by 1
+select count from (select count(*) from t) x
+select * from (select 1, 2) x -- differs
+select x.i / z.id from t x left join t z on z.id = x.id / 2 order by x.id
+select id / 2 from t join t u using (id) order by id
+select h from t, lateral (select i / 2 h) x order by id
+select id from t where exists (select 1 from t u where u.id = t.i / 2)
+select id from t where i not in (select i from t where id > 3)
+select i from t union select 1 order by 1 desc
+select i from t except select 7 order by i
+select 10 union select '9' order by 1
+with x as (select f v from t) select round(v), v::text from x order by v
+with t as (select 2.5 f) select round(f) from t
+with recursive x(v) as (select 20 union all select v / 2 from x where v > 1) select * from x
+values (1, 'a'), (2, null)
+select column1 from (values (1)) v
+select * from (values (1, 2)) v(x)
+select g from generate_series(1, 3) g
+select * from generate_series(5, 1, -2)
+select g / 2 from generate_series(1, 3) as x(g)
+select * from generate_series(date '2024-01-01', date '2024-01-03', interval '1 day')
+select g::date from generate_series(timestamp '2024-01-31', '2024-04-01', '1 month') g
+select id, e from t, unnest(a) e order by 1, 2
+select * from unnest(array['a', 'b']) with ordinality
+select * from json_each('{"a": 1}')
+select x from (select 1 p, 'a' q) x -- differs
+select * from t order by id
+select count(*) from generate_series(1, 200) where round(random() * 2) not in (0, 1, 2)
+
+-- Parameters
+s like $1 -- with ["my\\_%"]
+s ilike $1 -- with ["%\\%%"]
+s like '%' || $1 || '%' -- with ["\\_"]
+s similar to $1 -- with ["B%"]
+s ~ $1 -- with ["^ \\w+"]
+i > $1 -- with [6.5]
+i > $1 -- with ["6.5"]
+i = $1 -- with ["7"]
+n = $1 -- with ["2.501"]
+i / $1 -- with [2]
+i / $1 -- with ["2"]
+i / $1 -- with [2.0]
+$1::int -- with ["2.5"]
+$1::numeric -- with ["1.23456"]
+$1::bytea -- with ["\\x616263"]
+y = $1 -- with ["\\x616263"]
+i = any($1) -- with ["{7,0}"]
+i = any($1) -- with [[7, 0]]
+s = any($1) -- with [["Bonn"]]
+$1::int[] -- with ["{1,2}"]
+date_trunc($1, ts) -- with ["day"]
+to_char(d, $1) -- with ["YYYY"]
+j::json ->> $1 -- with ["a"]
+
+-- Reports and combinations
+select to_char(d, 'YYYY-MM'), round(sum(n) / count(*), 2) from t group by to_char(d, 'YYYY-MM') order by 1
+select initcap(s), a::text from t group by initcap(s), a::text order by initcap(s)
+select to_char(max(ts), 'HH24:MI'), pg_size_pretty(sum(b)), max(f)::text from t
+select o, round(100.0 * count(*) / sum(count(*)) over (), 1) from t group by o order by o
+select round(100.0 * sum(case when o then 1 else 0 end) / nullif(count(*), 0), 2) from t
+select sum(case when o then 1 else 0 end) / count(*), sum(length(s)) / 4 from t
+select round(sum(b) / 1024.0 / 1024 / 1024, 2) || ' GB' from t
+select round(avg(f)::numeric, 2), round(stddev(n), 3) from t
+select floor(extract(epoch from tz) / 300) * 300 as "time", count(*) from t group by 1 order by 1
+select b::text from t group by b having b > 1000 order by b + 0
+select distinct round(f)::int from t order by round(f)::int
+select distinct s::char(3) from t order by s::char(3)
+select ts::date from t where ts > '2024-02-29 10:00' order by ts
+select date_trunc('year', d)::date, count(*) from t group by date_trunc('year', d) order by 1
+select f::text, round(f) from public.t x join public.t using (f) order by x.id
+select e from json_array_elements_text('["a"]') e
+select value ->> 'a' from jsonb_array_elements('[{"a": 1}]')
+select * from regexp_split_to_table('a,b', ',')
+select m[1] from regexp_matches('a1b2', '\d', 'g') m
+select y / 10 from (select extract(year from d) y from t) x order by 1
+with x as (select sum(b) v from t), z as (select * from x) select v / 4 from z
+select v / 2 from (select sum(id) v from t union all select 1.5) x order by 1
+select (select count(*) from t) / (select max(id) - 3 from t)
+select array_to_string(array_agg(s order by id), ', ') from t
+select array_agg(i order by id) || array_agg(id order by id) from t
+select 7 = any(array_agg(i)) from t
+select id from t where not (1 = any(a)) order by id
+select id from t where (i, id) > (0, 3) order by id
+select id from t where (i, id) in (select i, id from t) order by id
+select id from t where i > all(select id from t)
+select sum(f) over w / 2 from t window w as (order by i desc) order by id
+select max(length(s)) / 4, min(a) from t
+select sum(r) from t -- differs
+select count(distinct (i, o)) from t
+select * from (values (1.5), ('2.25')) v
+select * from t order by id limit all offset 4
+select i from t intersect select id from t
+select percentile_cont(array[0.25, 0.5]) within group (order by i) from t
+select mode() within group (order by o) from t
+select generate_series(1, 3) / 2
+select unnest(array[1.0, 2.5]::float8[])::text
+select round(unnest(array[0.5, 1.5]::float8[]))
+select unnest(string_to_array('1,2', ','))::int
+select string_to_array('1,2', ',')::int[]
+select (regexp_matches('a12', '(\d+)'))[1]::int
+select split_part(s, $1, 1), count(*) from t group by split_part(s, $1, 1) order by 1 -- with ["_"]
+select to_char(d, $1), s ~ $2 from t group by to_char(d, $1), s ~ $2 order by 1 -- with ["YYYY", "n"]
+select id from t order by id limit $1 -- with ["2"]
+select id from t where d = $1 -- with ["2024-02-29 10:00"] -- refused
+select id from t where ts > $1 -- with ["2024-02-29 14:00+02"]
+extract(epoch from ts - timestamp '2020-01-01') / 3600
+extract(year from age(date '2030-01-01', d))
+extract(hour from tz at time zone 'Asia/Kolkata')
+extract(year from d) || '-' || lpad(extract(month from d)::text, 2, '0')
+(date_trunc('month', d) + interval '1 month - 1 day')::date
+d - extract(dow from d)::int
+ts - '2020-01-01'
+interval '1 day 2 hours' / 2.5
+interval '1 m'
+interval '-1:30'
+interval '2 hours 1 day'
+interval '10:00 1 day' -- refused
+'2024-01-01 10:00 CET'::timestamptz
+'2024-07-01 10:00 PST'::timestamptz
+'2024-07-01 10:00 UTC+2'::timestamptz
+'2024-01-01 10:00 PM'::timestamp
+'10:00 PM'::time
+(id || '/02/03')::date -- refused
+timestamp with time zone '2024-01-01'
+double precision '1.5'
+(-1)::text
+- (-i)
+(-2) ^ 2
+2::numeric ^ 64
+1e308::float8 * 10 -- differs
+(n / 4)::text -- differs
+b::numeric * b
+n * 1.19 * 100
+0.1::real + 0.2::real
+f::numeric % 1
+case when o then n else '0.001' end
+nullif(n, '2.501')
+nullif(k, '')::numeric(8, 2)
+greatest(d, '2022-01-01')
+reverse(E'e\u0301a')
+lower('İ')
+left(s, null)
+concat(null, null)
+concat_ws(null, 'a')
+substring(s, position('_' in s) + 1)
+replace(s, '\', '/')
+regexp_replace(s, '\s+', ' ', 'g')
+regexp_replace('abc', 'x*', '-', 'g')
+regexp_split_to_array('abc', '')
+regexp_match('ac', '(a)(b)?(c)')
+substring('a.jpeg' from '\.([^.]+)$')
+array_position(w, 'a')
+array_append(w, null)
+array[s, 'x']
+array[n, '1.234']
+array[]::text[]
+array[1, 2]::text[]
+a::float[]
+w::varchar(1)[]
+'{{1,2},{3,4}}'::int[] -- refused
+a[5:6]
+a = array[5, null]
+(string_to_array(s, '_'))[2]
+(j::jsonb -> 'a')::text
+json_build_object('a', 1)::text -- differs
+to_json(f)
+to_json(b::numeric * b)
+j::json ->> s
+(1 + 1)::text
+coalesce(i, 0) + 1
+coalesce(i, 0)::text
+s collate "C"
+k::numeric * 100 * n
+k::numeric * b
+(b * 1000::float8)::numeric * 1.19 * 1.05
+round((f / 3)::numeric * 100, 1)
+(f / 3)::numeric * (f / 7)::numeric -- refused
+(f / 30000000)::numeric -- refused
+round(k::numeric / 3, 2)
+round(b / 1e9, 2)
+b * 1e9
+f * 1e-3
+n * n * n * n
+round(i::numeric / nullif(id, 0) * 100, 1)
+ceil(i / 2.0)::int
+b / power(1024, 2)
+b / 1024 ^ 2
+round(date_part('epoch', ts))
+abs(i) / 2
+(i + 1) / 2 * 2
+case when o then i else n end / 2
+coalesce(null, i) / 2
+lag(i) over (order by id) / 2
+a[1] / 2
+array_length(a, 1) / 2
+json_array_length('[1,2,3]') / 2
+k::float / 2
+length(s)::numeric / 3
+ts + i * interval '1 hour'
+ts - interval '1' month
+d between '2021-01-01' and '2023-01-31'
+tz >= '2021-01-03T00:00:00Z'
+tz < '2021-01-03 01:00:00 UTC'
+(d::text || ' 10:00')::timestamp
+to_char(tz, 'YYYY-MM-DD"T"HH24:MI:SS"Z"')
+to_char(d, 'yyyymmdd')
+to_timestamp(b / 1000)
+ts at time zone 'UTC' at time zone 'Europe/Berlin'
+'0044-03-15 BC'::date
+d || ' ' || ts
+upper(s) like '%FILE'
+lower(s) in ('bonn', '1.5')
+s = '{x}'
+k = '2.50'
+coalesce(j::json, '{}')
+coalesce(a, '{}')
+coalesce(j::jsonb -> 'b', '[]'::jsonb)
+case when o then '{a}' else w end
+'a' = any(w)
+s <> all(array['Bonn'])
+s = any(string_to_array('Bonn,x', ','))
+w || 'x'::text
+s ~ '^\d{4}-\d{2}'
+s ~* '\.(jpg|jpeg|png)$'
+regexp_replace(s, '[^a-zA-Z0-9]+', '-', 'g')
+regexp_replace(s, '[\W_]', '', 'g')
+substring(s from 1 for length(s) / 2)
+substr(s, '2')
+i::text || '%'
+null::numeric
+null::jsonb
+null::char(2)
+s::name
+'r'::"char" -- differs
+substring(s, $1, $2) -- with ["2", "2"] -- differs
+round(n, $1) -- with [1]
+ts - $1::interval -- with ["1 day"]
+$1::text is null or s = $1 -- with ["1.5"]
+n between $1 and $2 -- with ["0.001", "2.499"]
+select count(*) filter (where o)::float / count(*) from t
+select sum(n)::int, avg(i)::numeric(5, 2), avg(i)::numeric from t
+select s from t where s is not null order by lower(s) desc, length(s)
+select id, i::text from t where i > 0 order by t.i
+select id, rank() over (order by b), b::text from t order by id
+select * from (select *, b::text from t) x order by id limit 0 -- differs
+select max(b), b::text from t group by b order by max(b)
