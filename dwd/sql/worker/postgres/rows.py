@@ -61,12 +61,16 @@ class PostgresEncoder:
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
         lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
-        for column, source, kind, binary in zip(batch.columns, self._types, self._kinds, self._binary, strict=True):
-            values = _written(_restored(column, source), kind, binary=binary)
+        for values in self.values(batch):
             sizes: Values = pc.binary_length(values)
             fields += (_big_endian(sizes.fill_null(-1)), values)
             lengths = pc.add(lengths, sizes.fill_null(0))
         return joined([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
+
+    def values(self, batch: pa.RecordBatch) -> list[Values]:
+        """Returns the bytes of each value, column by column."""
+        each = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
+        return [_written(_restored(column, source), kind, binary=binary) for column, source, kind, binary in each]
 
     def finish(self) -> bytes:
         return b""
