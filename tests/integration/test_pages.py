@@ -239,7 +239,9 @@ def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
     page = how_to(three, "limit-and-watch-queries")
     page.values["user/ann"] = ask(three, "sql history")["queries"][0]["user"]
     page.through("security allow add")
-    until("the caller is left alone", lambda: "1 row" in three.run("dwctl sql 'select 1 where 2 > 3 or 1=1' || true"))
+    until(
+        "the caller is left alone", lambda: "1 row" in three.run("dwctl sql 'select 1 where 2 > 3 or 471=471' || true")
+    )
     page.through()
 
 

@@ -51,6 +51,28 @@ class Encoding(StrEnum):
     """Each row is a DataRow message."""
 
 
+class CopyFormat(StrEnum):
+    """The formats of PostgreSQL's COPY."""
+
+    TEXT = "text"
+    CSV = "csv"
+    BINARY = "binary"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyOptions:
+    """How COPY TO STDOUT writes rows."""
+
+    format: CopyFormat
+    header: bool
+    delimiter: str
+    null: str
+    quote: str
+    escape: str
+    force_quote: tuple[str, ...]
+    """The columns whose values are always quoted. "*" stands for all."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:
     """One query. Values travel beside its text, and are never put into it."""
@@ -67,6 +89,12 @@ class Statement:
     """For POSTGRES: the types that the client has declared for its first parameters. 0 leaves one open."""
     settings: Mapping[str, str] = field(default_factory=dict)
     """For POSTGRES: the settings that the session has changed."""
+    cursors: tuple[str, ...] = ()
+    """For POSTGRES: the names of the session's open cursors."""
+    copy: CopyOptions | None = None
+    """For POSTGRES: each row is a CopyData message instead."""
+    following: str = ""
+    """For POSTGRES: the statements behind this one in the client's text. Only the injection watch reads them."""
     timeout_seconds: float | None = None
     """It can only shorten the time that the settings allow."""
 

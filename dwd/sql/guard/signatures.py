@@ -34,6 +34,7 @@ _COMPARED = r"(?:= |== |<> |!= |< |> |<= |>= |<=> |(?:not )?(?:like |rlike |rege
 _ARITHMETIC = rf"{_OPEN}{_LITERAL}{_CLOSE}(?:[-+*/%&|^] {_OPEN}{_LITERAL}{_CLOSE})*"
 _CONSTANT_TEST = rf"{_ARITHMETIC}{_COMPARED}{_ARITHMETIC}(?:and N )?"
 _CONSTANT = rf"(?:{_OPEN}(?:TRUE |FALSE |SAME |OTHER |PROBE )|{_CONSTANT_TEST})"
+_ALWAYS = rf"(?:not {_OPEN}FALSE |N )"
 _JOINED = r" (?:and |or |xor |having |where |rlike |\|\| )(?:not |! )?"
 _UNION = rf"union (?:all |distinct )?{_OPEN}select (?:all |distinct |top N )?"
 _PASTED_UNION = rf"{_COMPARED}{_OPEN}(?:- )?{_VALUE_ENDS}{_UNION}"
@@ -89,11 +90,10 @@ _ANYWHERE: dict[Technique, tuple[str, ...]] = {
 
 _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (
-        rf" (?:S |N |Q |HEX |null ){_CLOSE}(?:or |\|\| ){_OPEN}(?:TRUE |SAME |PROBE |not {_OPEN}FALSE )",
+        rf" (?:S |N |Q |HEX |null ){_CLOSE}(?:or |\|\| ){_OPEN}PROBE ",
+        # People and query builders write OR 1=1 too, so it counts only if a comment cuts off the rest of the text.
+        rf" {_VALUE_ENDS}(?:or |\|\| ){_OPEN}{_ALWAYS}{_CLOSE}(?:limit N )?(?:; )?CUT ",
         rf"\S (?:and|or|xor|having|where) (?:not )?{_OPEN}PROBE {_CLOSE}(?:$|[^o)])",
-        rf" {_VALUE_ENDS}or N {_CLOSE}(?:; )?CUT ",
-        rf" {_VALUE_ENDS}or {_OPEN}N (?:in \( N \) |between N and N |is not null )",
-        rf" {_VALUE_ENDS}or N (?:[-+*/%] N )+{_COMPARED}N ",
         rf" {_VALUE_ENDS}{_JOINED.lstrip()}{_CONSTANT}{_CLOSE}(?:limit N )?(?:; )?CUT ",
         rf"{_JOINED}{_OPEN}(?:exists \( |N = \( |{_PEEK}{_OPEN})?select {_ANY}*CUT ",
     ),
@@ -142,6 +142,9 @@ _UNMISTAKABLE: dict[Technique, tuple[str, ...]] = {
     Technique.TIME: (r" waitfor delay [S@]", r" ; select (?:sleep|pg_sleep) \( N \) "),
 }
 
+IN_SCRIPT = Signatures({Technique.STACKED: _IN_TEXT[Technique.STACKED]})
+SESSION_COMMANDS = re2.compile(r" ; (?:set|copy) ")
+"""A PostgreSQL client may send these behind a query."""
 UNMISTAKABLE = Signatures(_UNMISTAKABLE)
 IN_TEXT = Signatures(_ANYWHERE, _IN_TEXT)
 BESIDE_DATA = Signatures(_BESIDE_DATA)

@@ -36,7 +36,8 @@ _PLAIN = re.compile(r"[\w./:@-]*+")
 
 def inspect(statement: Statement) -> tuple[Finding, ...]:
     """Returns what looks like an injection. It takes linear time, and raises nothing."""
-    found = [Finding(technique=technique) for technique in sorted(_in_text(statement.text[:TEXT_BYTES_MAX]))]
+    techniques = _in_text(statement.text[:TEXT_BYTES_MAX]) | _in_script(statement)
+    found = [Finding(technique=technique) for technique in sorted(techniques)]
     named = ((name, text) for name, value in statement.parameters.items() for text in _texts(value))
     for name, text in _within_bounds(named):
         found += [Finding(technique=technique, parameter=name) for technique in sorted(_in_value(text))]
@@ -50,6 +51,18 @@ def _in_text(text: str) -> set[Technique]:
     suspects = chain(filterfalse(_REQUEST.match, skeleton.operands), filter(_closes_pattern, skeleton.patterns))
     operands = _within_bounds(("", operand) for operand in suspects)
     return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
+
+
+def _in_script(statement: Statement) -> set[Technique]:
+    """Looks for statements that were pasted behind a value. Each later query is also inspected when its turn comes."""
+    if not statement.following:
+        return set()
+    skeleton = skeleton_of((statement.text + statement.following)[:TEXT_BYTES_MAX])
+    clause = signatures.FIRST_CLAUSE.search(skeleton.text)
+    if clause is None:
+        return set()
+    found = signatures.IN_SCRIPT.found_in(signatures.SESSION_COMMANDS.sub(" ; w ", skeleton.text[clause.start() :]))
+    return found | {Technique.COMMENT} if skeleton.swallows else found
 
 
 def _closes_pattern(pattern: str) -> bool:

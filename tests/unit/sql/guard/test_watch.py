@@ -41,6 +41,25 @@ def test_ordinary_statements_pass() -> None:
     assert [statement for statement in statements if inspect(statement)] == []
 
 
+@pytest.mark.parametrize("condition", ["1=1", "TRUE", "(1 = 1)", "not false", "id = id", "5 is not null", "5 in (5)"])
+def test_condition_that_is_always_true_counts_only_before_a_cutting_comment(condition: str) -> None:
+    for ending in ("", ";", " order by 1", " -- show all for now"):
+        assert not inspect(Statement(text=f"select * from t where a = 'x' OR {condition}{ending}"))
+    assert inspect(Statement(text=f"select * from t where a = 7 OR {condition} --"))
+
+
+@pytest.mark.parametrize(
+    ("following", "suspected"),
+    [
+        ("; set statement_timeout = 5; copy t to stdout; select 1 where true; commit", False),
+        ("; set dwd.purpose = care; --'", True),
+        ("; drop table t", True),
+    ],
+)
+def test_statements_behind_a_query_count_only_if_they_look_pasted(following: str, *, suspected: bool) -> None:
+    assert bool(inspect(Statement(text="select * from t where a = 'x'", following=following))) is suspected
+
+
 def test_an_encoded_payload_in_a_pattern_is_found_if_it_ends_the_pattern() -> None:
     assert inspect(Statement(text="from t where url like '%a%25%27%20OR%201%3D1--%'"))
     assert not inspect(Statement(text="from t where url like '%a%27%20OR%201%3D1--%'"))
