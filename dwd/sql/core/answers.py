@@ -22,7 +22,7 @@ class Head:
 
     columns: tuple[Column, ...]
     parameters: tuple[Column, ...] = ()
-    """The parameters that the text names. Their types are always empty."""
+    """The parameters that the text names. A type is empty, or PostgreSQL's name of one that was inferred."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

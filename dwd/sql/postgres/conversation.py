@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import zoneinfo
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 
 from dwd.base.clock import Clock
 from dwd.base.compliance import PURPOSE_HEADER
@@ -34,6 +36,13 @@ STEP_BYTES = 64
 """A message counts one more step for so many of its bytes, because it is read on the event loop."""
 
 
+@cache
+def _time_zones() -> Mapping[str, str]:
+    """Leaves out abbreviations such as CET, which PostgreSQL and DuckDB may read differently, and aliases of UTC."""
+    names = zoneinfo.available_timezones() - {"Etc/UTC", "Etc/GMT"}
+    return {name.lower(): name for name in names if "/" in name}
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Means:
     """What all conversations of a node share."""
@@ -43,6 +52,7 @@ class Means:
     clock: Clock
     logoff_seconds: Callable[[], float]
     """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
+    time_zones: Mapping[str, str] = field(default_factory=_time_zones)
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Busy sessions go on one after the other, so their work does not add up in one turn of the event loop."""
 
@@ -61,7 +71,7 @@ class Conversation:
 
     async def serve(self, settings: Mapping[str, str], idle_seconds: float) -> None:
         """Returns when the client says goodbye. Raises a DwError that is for the client, or TimeoutError."""
-        session = Session(settings)
+        session = Session(settings, self._means.time_zones)
         try:
             await self._link.send(session.ready())
             while (frame := await self._frame(idle_seconds)).kind != TERMINATE:

@@ -29,6 +29,7 @@ def shape_of(text: str, *, parsed: bool) -> str:
 
     A text that does not begin like a statement may be a password in the wrong field, so nothing of it is kept.
     """
+    text = text.lstrip()  # spaces stand for the earlier statements of a text
     pieces: list[str] = []
     end, whole = 0, len(text) <= READ_CHARACTERS_MAX
     for token in tokens(text[:READ_CHARACTERS_MAX]):

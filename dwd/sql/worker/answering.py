@@ -20,6 +20,7 @@ from dwd.sql.core.frames import FRACTION_WHOLE, Kind
 from dwd.sql.core.statements import Mode, Value
 from dwd.sql.worker.encoders.choice import encoder_for
 from dwd.sql.worker.failures import advised_of_columns, explained
+from dwd.sql.worker.postgres.copy_rows import copy_encoder
 from dwd.sql.worker.query import Query
 
 BATCH_ROWS = 2048
@@ -36,6 +37,8 @@ class Compiled:
     values: Mapping[str, Value] = field(repr=False)
     parameters: tuple[str, ...] = ()
     """The names of the caller's parameters."""
+    parameter_types: Mapping[str, str] = field(default_factory=dict)
+    """PostgreSQL's names of the types that were inferred for open parameters."""
     explain: Mode | None = None
     """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
     position: Callable[[int], int]
@@ -93,12 +96,12 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
 def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
     kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
     columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
-    parameters = tuple(Column(name=name, type="") for name in compiled.parameters)
+    parameters = tuple(Column(name=name, type=compiled.parameter_types.get(name, "")) for name in compiled.parameters)
     query.daemon.tell(Kind.HEAD, to_json(Head(columns=columns, parameters=parameters)))
 
 
 def _tell_rows(query: Query, relation: DuckDBPyRelation) -> None:
-    encoder = encoder_for(query.statement)
+    encoder = copy_encoder(query.statement.copy) if query.statement.copy else encoder_for(query.statement)
     for batch in encoder.select(relation).to_arrow_reader(BATCH_ROWS):
         for piece in _pieces(batch):
             query.daemon.tell(Kind.BATCH, encoder.encode(piece), piece.num_rows)

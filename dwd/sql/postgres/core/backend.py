@@ -31,6 +31,7 @@ AUTHENTICATED = _message(b"R", (0).to_bytes(4))
 ASK_PASSWORD = _message(b"R", (3).to_bytes(4))
 PARSED, BOUND, CLOSED = _message(b"1"), _message(b"2"), _message(b"3")
 NO_DATA, SUSPENDED, EMPTY_QUERY = _message(b"n"), _message(b"s"), _message(b"I")
+COPY_DONE = _message(b"c")
 
 
 def ask_sasl(mechanisms: Sequence[str]) -> bytes:
@@ -77,6 +78,10 @@ def row_description(columns: Sequence[Column], binary: Sequence[bool]) -> bytes:
         kind = type_of(column.type)
         fields.append(_text(column.name) + _FIELD.pack(0, 0, kind.oid, kind.size, modifier_of(column.type), is_binary))
     return _message(b"T", len(columns).to_bytes(2), *fields)
+
+
+def copy_out(columns: int, *, binary: bool) -> bytes:
+    return _message(b"H", binary.to_bytes(1), columns.to_bytes(2), binary.to_bytes(2) * columns)
 
 
 def text_row(values: Sequence[str]) -> bytes:

@@ -18,13 +18,19 @@ CHARACTERS_MAX = 4_096
 
 _BLANK = r"(?>\s++|--[^\r\n]*+|/\*(?>(?!/\*|\*/).)*+\*/)*+"
 _NOTHING = re.compile(rf"(?>{_BLANK};)*+{_BLANK}", re.DOTALL)
-_TOKEN = re.compile(rf"""{_BLANK}('(?>[^']|'')*+'|"(?>[^"]|"")++"|[-+]?[\w.$]++|[=,;]|\Z)""", re.DOTALL)
+_TOKEN = re.compile(rf"""{_BLANK}('(?>[^']|'')*+'|"(?>[^"]|"")++"|[-+]?[\w.$]++|[=,;*()]|\Z)""", re.DOTALL)
 _MODES = (
     r"(?: ,| read only| read write| (?:not )?deferrable"
     r"| isolation level (?P<value>serializable|repeatable read|read committed|read uncommitted))*"
 )
 _WORK = "(?: work| transaction)?"
 _NAME = r"(?P<name>[\w.$]+)"
+_COUNT = r"[-+]?[0-9]{1,18}"
+_DIRECTION = (
+    rf"(?: (?P<value>next|prior|first|last|(?:absolute|relative) {_COUNT}"
+    rf"|(?:forward |backward )?(?:all|{_COUNT})|forward|backward))?(?: from| in)?"
+)
+UNLOCK_FUNCTION = "pg_advisory_unlock_all"
 _ALIASES = {"time zone": "timezone", "names": "client_encoding", "schema": "search_path"}
 
 
@@ -43,6 +49,12 @@ class Verb(StrEnum):
     DEALLOCATE = "DEALLOCATE"
     CLOSE = "CLOSE CURSOR"
     DISCARD = "DISCARD"
+    DECLARE = "DECLARE CURSOR"
+    FETCH = "FETCH"
+    MOVE = "MOVE"
+    UNLISTEN = "UNLISTEN"
+    UNLOCK = "SELECT 1"
+    """Pools release all advisory locks whenever they take a connection back. A session never holds one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,9 +63,12 @@ class Command:
     name: str = ""
     """The setting, savepoint, statement or portal. It is empty for ALL, and where the verb needs none."""
     value: str | None = None
-    """The value of SET, or None for DEFAULT. For BEGIN it is the level of isolation, and for DISCARD what goes."""
+    """The value of SET, or None for DEFAULT. It is also the isolation of BEGIN, the object of DISCARD, and the
+    direction of FETCH and MOVE."""
     local: bool = False
     chain: bool = False
+    binary: bool = False
+    hold: bool = False
 
 
 _FORMS = tuple(
@@ -73,17 +88,23 @@ _FORMS = tuple(
         (Verb.DEALLOCATE, f"deallocate(?: prepare)? (?:all|{_NAME})"),
         (Verb.CLOSE, f"close (?:all|{_NAME})"),
         (Verb.DISCARD, "discard (?P<value>all|plans|sequences|temp|temporary)"),
+        (Verb.SET, "set (?P<name>session authorization) default"),
+        (Verb.RESET, "reset (?P<name>session authorization)"),
+        (Verb.FETCH, f"fetch{_DIRECTION} {_NAME}"),
+        (Verb.MOVE, f"move{_DIRECTION} {_NAME}"),
+        (Verb.UNLISTEN, rf"unlisten (?:\*|{_NAME})"),
+        (Verb.UNLOCK, rf"select (?:pg_catalog\.)?{UNLOCK_FUNCTION} \( \)"),
     )
 )
 _FIRST_WORDS = frozenset(
     {"begin", "start", "commit", "end", "rollback", "abort", "savepoint", "release"}
-    | {"set", "reset", "show", "deallocate", "close", "discard"}
+    | {"set", "reset", "show", "deallocate", "close", "discard", "fetch", "move", "unlisten", "select"}
 )
 
 
 def command_at(text: str, start: int) -> tuple[Command, int] | None:
     """Returns the command that begins at `start`, and where the next statement begins. None stands for a query."""
-    at = _next_statement(text, start)
+    at = next_statement(text, start)
     if at == len(text):
         return Command(verb=Verb.EMPTY), at
     end, words, quoted = start + CHARACTERS_MAX, list[str](), dict[str, str]()
@@ -94,15 +115,16 @@ def command_at(text: str, start: int) -> tuple[Command, int] | None:
             quoted[f"${len(words)}"] = word[1:-1].replace(word[0] * 2, word[0])
             word = f"${len(words)}"
         words.append(word.lower())
-        if words[0] not in _FIRST_WORDS:
+        if words[0] not in _FIRST_WORDS or (words[0] == "select" and words[1:] and UNLOCK_FUNCTION not in words[1]):
             return None
     if token is None or not (token[1] == ";" or (not token[1] and token.end() == len(text))):
         return None
     command = _command(" ".join(words), lambda word: quoted.get(word, word))
-    return None if command is None else (command, _next_statement(text, token.end()))
+    return None if command is None else (command, next_statement(text, token.end()))
 
 
-def _next_statement(text: str, start: int) -> int:
+def next_statement(text: str, start: int) -> int:
+    """Skips semicolons, spaces and comments."""
     found = _NOTHING.match(text, start, start + CHARACTERS_MAX)
     # A comment that the limit has cut short must not be taken to end there.
     return start if found is None or found.end() == start + CHARACTERS_MAX else found.end()

@@ -5,21 +5,26 @@ The code that needs a query's answer is written as generators. They yield what t
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeAlias, TypeVar
 
+from dwd.base.errors import DwError
+from dwd.base.units import KIB
 from dwd.sql.core.answers import Batch, Column, Head, Part, Summary
 from dwd.sql.core.errors import Failure
-from dwd.sql.core.statements import Dialect, Encoding, Mode, Statement, Value
+from dwd.sql.core.statements import CopyFormat, CopyOptions, Dialect, Encoding, Mode, Statement, Value
 from dwd.sql.postgres.core import backend
-from dwd.sql.postgres.core.commands import Command, Verb
+from dwd.sql.postgres.core.commands import UNLOCK_FUNCTION, Command, Verb
 from dwd.sql.postgres.core.frontend import COLUMNS_MAX, spread
 from dwd.sql.postgres.core.settings import DEFAULTS, SETTINGS, timeout_seconds
-from dwd.sql.postgres.core.types import TEXT, type_of
+from dwd.sql.postgres.core.types import BY_NAME, TEXT, type_of
 
 ROWS_COUNTED_MAX = 5_000
 """Rows are counted on the event loop, so a large batch is cut in several steps."""
+READ_AHEAD_BYTES = 256 * KIB
+"""A cursor reads so much when it is declared. A smaller result then holds no slot, and has no deadline."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -48,7 +53,9 @@ Steps: TypeAlias = Generator[bytes | Run | Stop, Part | None, T]
 class Prepared:
     text: str
     command: Command | None
-    """It is None for a query."""
+    """It is None for a query and for COPY. For COPY and DECLARE, `text` is the query inside."""
+    copy: CopyOptions | None = None
+    following: str = ""
     oids: tuple[int, ...] = ()
     promised: tuple[int, ...] | None = None
     """The types of the columns, as the client was last told them. It may decode later results by these."""
@@ -56,7 +63,7 @@ class Prepared:
 
     def describe(self, settings: Mapping[str, str]) -> Steps[None]:
         """Tells the parameters and the columns. The engine runs nothing for it."""
-        if self.command is not None:
+        if self.command is not None and not self.text:
             head = Head(columns=_shown_columns(self.command))
         else:
             run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
@@ -65,16 +72,23 @@ class Prepared:
                 pass
             yield Stop(run)
         given = self.oids + (0,) * (len(head.parameters) - len(self.oids))
-        # Text is as open as a literal: DuckDB converts it to the type that its place needs.
-        self.oids = tuple(oid or TEXT.oid for oid in given)
+        # A parameter without a type becomes text, which is as open as a literal.
+        inferred = {parameter.name: BY_NAME.get(parameter.type, TEXT) for parameter in head.parameters}
+        self.oids = tuple(oid or inferred.get(str(number), TEXT).oid for number, oid in enumerate(given, 1))
         yield backend.parameter_description(self.oids)
-        yield self.promise(head.columns, ())
+        yield backend.NO_DATA if self.copy or (self.command and self.text) else self.promise(head.columns, ())
 
     def promise(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
         """Returns the description of the columns, and remembers it."""
         description = backend.row_description(columns, spread(binary, len(columns))) if columns else backend.NO_DATA
         self.promised = _oids(columns)
         return description
+
+    def require_promised(self, columns: Sequence[Column]) -> None:
+        if self.promised not in {None, _oids(columns)}:
+            message = "the types of the result differ from those that were described"
+            hint = "prepare the statement again, and cast parameters whose types are open"
+            raise Failure.NOT_SUPPORTED.error(message, hint=hint)
 
     def statement(
         self, settings: Mapping[str, str], mode: Mode, values: Mapping[str, Value], binary: tuple[bool, ...]
@@ -88,6 +102,8 @@ class Prepared:
             binary_columns=binary,
             parameter_oids=self.oids,
             settings={name: value for name, value in settings.items() if value != DEFAULTS[name]},
+            copy=self.copy,
+            following=self.following,
             timeout_seconds=timeout_seconds(settings),
         )
 
@@ -100,6 +116,15 @@ class Portal:
     values: Mapping[str, Value] = field(default_factory=dict, repr=False)
     binary: tuple[bool, ...] = ()
     size: int = 0
+    cursors: tuple[str, ...] = ()
+    """The names of the cursors that were open when it was made."""
+    position: int = 0
+    """So many rows were taken."""
+    past_end: bool = False
+    hold: bool = False
+    """It is a cursor WITH HOLD."""
+    committed: bool = False
+    """It has outlived its transaction. Only CLOSE and a failure of its own query end it."""
     _columns: tuple[Column, ...] | None = None
     _run: Run | None = None
     _rows: bytes = b""
@@ -109,54 +134,103 @@ class Portal:
 
     def describe(self, settings: Mapping[str, str]) -> Steps[bytes]:
         """Returns RowDescription or NoData."""
-        return self.prepared.promise((yield from self._start(settings)), self.binary)
+        if self.prepared.copy:
+            return backend.NO_DATA
+        return self.prepared.promise((yield from self.start(settings)), self.binary)
 
     def send_rows(self, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
         """Sends all rows, or `rows_max` of them if that is not 0."""
-        columns = yield from self._start(settings)
+        columns = yield from self.start(settings)
+        if self.prepared.copy:
+            yield from self._copy(len(columns), self.prepared.copy)
+            return
         spread(self.binary, len(columns))
-        if self.prepared.promised not in {None, _oids(columns)}:
-            hint = "prepare the statement again, and cast parameters whose types are open"
-            raise Failure.NOT_SUPPORTED.error(
-                "the types of the result differ from those that were described", hint=hint
-            )
-        sent = 0
-        while (yield from self._has_rows()):
+        self.prepared.require_promised(columns)
+        sent, command = (yield from self.take(rows_max or sys.maxsize, send=True)), self.prepared.command
+        if rows_max and sent == rows_max:
+            yield backend.SUSPENDED
+        else:
+            yield backend.complete("SELECT", sent) if command is None else backend.complete(command.verb)
+
+    def take(self, rows_max: int, *, send: bool) -> Steps[int]:
+        """Sends or skips the next rows of a portal that has started, and returns their number."""
+        taken = 0
+        while taken < rows_max and (yield from self._has_rows()):
             count, end = self._left, len(self._rows)
-            if rows_max and sent + count > rows_max:
-                count = min(rows_max - sent, ROWS_COUNTED_MAX)
+            if taken + count > rows_max:
+                count = min(rows_max - taken, ROWS_COUNTED_MAX)
                 end = backend.end_of_rows(self._rows, self._at, count)
-            yield self._rows[self._at : end]
-            self._at, self._left, sent = end, self._left - count, sent + count
-            if rows_max and sent == rows_max:
-                yield backend.SUSPENDED
-                return
-        yield backend.complete("SELECT", sent) if self.prepared.command is None else backend.complete(Verb.SHOW)
+            yield self._rows[self._at : end] if send else b""
+            self._at, self._left, taken = end, self._left - count, taken + count
+        self.position, self.past_end = self.position + taken, self.past_end or taken < rows_max
+        return taken
+
+    def read_ahead(self, settings: Mapping[str, str]) -> Steps[None]:
+        yield from self.start(settings)
+        while len(self._rows) < READ_AHEAD_BYTES and (batch := (yield from self._next_batch())):
+            self._rows, self._left = self._rows + batch.data, self._left + batch.rows
+
+    def use_formats(self, binary: tuple[bool, ...], settings: Mapping[str, str]) -> Steps[None]:
+        """The worker encodes the rows, so the query starts again if the first FETCH asks for other formats."""
+        count = len((yield from self.start(settings)))
+        if spread(binary, count) == spread(self.binary, count):
+            return
+        if self.position:
+            hint = "fetch all rows of a cursor as text, or all as binary"
+            raise Failure.NOT_SUPPORTED.error("the format cannot change once a cursor has moved", hint=hint)
+        yield from self.close()
+        committed, self.committed = self.committed, False
+        self.binary, self._columns = binary, None
+        yield from self.read_ahead(settings)
+        self.committed = committed
 
     def close(self) -> Steps[None]:
         run, self._run, self._rows, self._left = self._run, None, b"", 0
         if run is not None:
             yield Stop(run)
 
-    def _start(self, settings: Mapping[str, str]) -> Steps[tuple[Column, ...]]:
+    def start(self, settings: Mapping[str, str]) -> Steps[tuple[Column, ...]]:
+        """Starts the query unless it has started, and returns its columns."""
         if self._columns is not None:
             return self._columns
         if (command := self.prepared.command) is None:
-            self._run = Run(self.prepared.statement(settings, Mode.RUN, self.values, self.binary))
+            statement = self.prepared.statement(settings, Mode.RUN, self.values, self.binary)
+            self._run = Run(replace(statement, cursors=self.cursors))
             self._columns = (yield from _head_of(self._run)).columns
         else:
             rows = _shown_rows(command, settings)
             self._columns, self._rows, self._left = _shown_columns(command), b"".join(rows), len(rows)
         return self._columns
 
+    def _copy(self, columns: int, options: CopyOptions) -> Steps[None]:
+        yield backend.copy_out(columns, binary=options.format is CopyFormat.BINARY)
+        sent = 0
+        while batch := (yield from self._next_batch()):
+            yield batch.data
+            sent += batch.rows
+        yield backend.COPY_DONE + backend.complete("COPY", sent)
+
     def _has_rows(self) -> Steps[bool]:
-        while not self._left and self._run is not None:
-            part = yield self._run
+        while not self._left:
+            batch = yield from self._next_batch()
+            self._rows, self._at, self._left = (batch.data, 0, batch.rows) if batch else (b"", 0, 0)
+            if batch is None:
+                return False
+        return True
+
+    def _next_batch(self) -> Steps[Batch | None]:
+        while (run := self._run) is not None:
+            try:
+                part = yield run
+            except DwError:
+                self.committed = False
+                raise
             if isinstance(part, Batch):
-                self._rows, self._at, self._left = part.data, 0, part.rows
-            elif isinstance(part, Summary):
-                yield from self.close()
-        return self._left > 0
+                return part
+            if isinstance(part, Summary):
+                self._run = None
+                yield Stop(run)
+        return None
 
 
 def _head_of(run: Run) -> Steps[Head]:
@@ -173,6 +247,8 @@ def _oids(columns: Sequence[Column]) -> tuple[int, ...]:
 
 
 def _shown_columns(command: Command) -> tuple[Column, ...]:
+    if command.verb is Verb.UNLOCK:
+        return (Column(name=UNLOCK_FUNCTION, type=TEXT.duckdb),)
     if command.verb is not Verb.SHOW:
         return ()
     names = (SETTINGS[command.name].name,) if command.name else ("name", "setting", "description")
@@ -180,6 +256,8 @@ def _shown_columns(command: Command) -> tuple[Column, ...]:
 
 
 def _shown_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
+    if command.verb is Verb.UNLOCK:
+        return [backend.text_row([""])]
     if command.verb is not Verb.SHOW:
         return []
     if command.name:

@@ -1,28 +1,32 @@
 """The state machine of a client that has signed in: simple and extended queries, pipelines and transactions.
 
 Invariants: each Query and each Sync that is not skipped gets exactly one ReadyForQuery. After an error in the extended
-protocol, nothing is done up to the next Sync. No portal outlives its transaction.
+protocol, nothing is done up to the next Sync. Only a cursor WITH HOLD outlives its transaction.
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Flow".
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.errors import DwError, Unauthenticated
 from dwd.base.units import MIB, format_bytes
 from dwd.sql.core.errors import Failure
 from dwd.sql.postgres.core import backend, frontend
-from dwd.sql.postgres.core.commands import Command, Verb, command_at
+from dwd.sql.postgres.core.commands import Command, Verb
+from dwd.sql.postgres.core.cursors import fetch
 from dwd.sql.postgres.core.frontend import Bind, Close, Describe, Execute, Frame, Message, Parse, Query
 from dwd.sql.postgres.core.parameters import values_of
 from dwd.sql.postgres.core.portals import Portal, Prepared, Steps
 from dwd.sql.postgres.core.settings import SETTINGS
+from dwd.sql.postgres.core.splitting import statement_at
 from dwd.sql.postgres.core.transaction import Status, Transaction
 
 STATEMENTS_MAX = 512
 PORTALS_MAX = 16
+QUERIES_A_TEXT_MAX = 256
 KEPT_BYTES_MAX = 4 * MIB
 """The messages that made a session's statements and portals have at most so many bytes together."""
 
@@ -30,8 +34,9 @@ KEPT_BYTES_MAX = 4 * MIB
 class Session:
     """Give it one frame at a time, and follow the steps of each to their end."""
 
-    def __init__(self, settings: Mapping[str, str]) -> None:
-        self._transaction = Transaction(settings)
+    def __init__(self, settings: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
+        """`time_zones` holds the names that SET TIME ZONE takes beside UTC, by their lower case."""
+        self._transaction = Transaction(settings, time_zones)
         self._statements: dict[str, Prepared] = {}
         self._portals: dict[str, Portal] = {}
         self._reported: dict[str, str] = {}
@@ -62,7 +67,7 @@ class Session:
             except DwError as error:
                 self._skipping = not simple
                 self._transaction.fail()
-                yield from self._close_portals()
+                yield from self._end_portals(commit=False)
                 yield backend.error(error)
             if simple:
                 yield from self._sync()
@@ -70,22 +75,21 @@ class Session:
     def _sync(self) -> Steps[None]:
         self._transaction.settle()
         if self._transaction.status is Status.IDLE:
-            yield from self._close_portals()
+            yield from self._end_portals(commit=True)
         yield self.ready()
 
     def _answer(self, message: Message, size: int) -> Steps[None]:
-        settings = self._transaction.settings
         match message:
             case Query():
-                yield from self._query(message.text)
+                yield from self._query(message.text, size)
             case Parse():
-                yield self._parse(message, size)
+                yield from self._parse(message, size)
             case Bind():
                 yield from self._bind(message, size)
             case Describe() if message.is_portal:
-                yield (yield from self._portal(message.name).describe(settings))
+                yield (yield from self._describe_portal(self._portal(message.name)))
             case Describe():
-                yield from self._statement(message.name).describe(settings)
+                yield from self._describe_statement(self._statement(message.name))
             case Execute():
                 yield from self._execute(self._portal(message.portal), message.rows_max)
             case Close():
@@ -97,35 +101,46 @@ class Session:
             case _:
                 assert_never(message)
 
-    def _query(self, text: str) -> Steps[None]:
-        """Answers the commands at the start of the text. All the rest is one query, so that the guard sees it whole."""
+    def _query(self, text: str, size: int) -> Steps[None]:
+        """Answers the statements of a text in turn, up to the first that fails."""
         self._statements.pop("", None)
-        start: int | None = 0
-        while start is not None:
-            command, end = command_at(text, start) or (None, len(text))
-            self._require_usable(command)
-            # Spaces stand for the commands before, so that the position of an error is the client's.
-            prepared = Prepared(text="" if command else " " * start + text[start:], command=command)
+        start = queries = 0
+        while True:
+            prepared, end = yield from statement_at(text, start)
+            if start and prepared.command == Command(verb=Verb.EMPTY):
+                break
+            self._require_usable(prepared.command)
+            queries += bool(prepared.text)
+            if queries > QUERIES_A_TEXT_MAX:
+                message = f"a text holds at most {QUERIES_A_TEXT_MAX} queries"
+                raise Failure.TOO_LONG.error(message, hint="send the rest as another text", position=start + 1)
+            prepared.size = size
             yield from self._close_portal("")
-            portal = self._portals[""] = Portal(prepared=prepared)
-            if (description := (yield from portal.describe(self._transaction.settings))) != backend.NO_DATA:
+            cursor = self._fetched_by(prepared)
+            portal = Portal(prepared=prepared, binary=cursor.binary if cursor else (), cursors=self._cursors())
+            self._portals[""] = portal
+            if (description := (yield from self._describe_portal(portal))) != backend.NO_DATA:
                 yield description
-            yield from self._execute(portal, 0)
-            start = end if end < len(text) else None
+            yield from self._execute(portal, 0, in_script=start > 0 or end < len(text))
+            if (start := end) == len(text):
+                break
         yield from self._close_portal("")
 
-    def _parse(self, message: Parse, size: int) -> bytes:
+    def _parse(self, message: Parse, size: int) -> Steps[None]:
         if not message.name:
             self._statements.pop("", None)
-        command, end = command_at(message.text, 0) or (None, len(message.text))
+        prepared, end = yield from statement_at(message.text, 0)
+        if end < len(message.text) and prepared.text:
+            # The guard refuses and records it.
+            prepared, end = Prepared(text=message.text, command=None), len(message.text)
         if end < len(message.text):
             raise Failure.SEVERAL_STATEMENTS.error("a prepared statement is one statement", position=end + 1)
-        self._require_usable(command)
+        self._require_usable(prepared.command)
         if message.name in self._statements:
             raise Failure.DUPLICATE_STATEMENT.error(f"the statement {message.name[:64]!r} is prepared already")
         self._require_room(len(self._statements), STATEMENTS_MAX, "prepared statements", size)
-        self._statements[message.name] = Prepared(text=message.text, command=command, oids=message.oids, size=size)
-        return backend.PARSED
+        self._statements[message.name] = replace(prepared, oids=message.oids, size=size)
+        yield backend.PARSED
 
     def _bind(self, message: Bind, size: int) -> Steps[None]:
         prepared = self._statement(message.statement)
@@ -136,18 +151,52 @@ class Session:
         self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
         values = values_of(message, prepared.oids)
         self._portals[message.portal] = Portal(
-            prepared=prepared, values=values, binary=message.binary_columns, size=size
+            prepared=prepared, values=values, binary=message.binary_columns, size=size, cursors=self._cursors()
         )
         yield backend.BOUND
 
-    def _execute(self, portal: Portal, rows_max: int) -> Steps[None]:
-        command = portal.prepared.command
-        if command is None or command.verb is Verb.SHOW:
-            yield from portal.send_rows(self._transaction.settings, rows_max)
+    def _describe_statement(self, prepared: Prepared) -> Steps[None]:
+        if cursor := self._fetched_by(prepared):
+            columns = yield from cursor.start(self._transaction.settings)
+            yield backend.parameter_description(prepared.oids) + prepared.promise(columns, ())
+        else:
+            yield from prepared.describe(self._transaction.settings)
+
+    def _describe_portal(self, portal: Portal) -> Steps[bytes]:
+        if cursor := self._fetched_by(portal.prepared):
+            return portal.prepared.promise((yield from cursor.start(self._transaction.settings)), portal.binary)
+        return (yield from portal.describe(self._transaction.settings))
+
+    def _execute(self, portal: Portal, rows_max: int, *, in_script: bool = False) -> Steps[None]:
+        command, settings = portal.prepared.command, self._transaction.settings
+        if command is None or command.verb in {Verb.SHOW, Verb.UNLOCK}:
+            yield from portal.send_rows(settings, rows_max)
+        elif command.verb in {Verb.FETCH, Verb.MOVE}:
+            yield from fetch(command, portal, self._cursor(command.name), settings, rows_max)
+        elif command.verb is Verb.DECLARE:
+            if self._transaction.status is Status.IDLE and not (command.hold or in_script):
+                hint = "send BEGIN first, or declare it WITH HOLD"
+                raise Failure.NO_TRANSACTION.error("a cursor exists only inside a transaction", hint=hint)
+            yield from self._declare(command, portal)
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
             yield backend.complete((yield from self._obey(command)))
+
+    def _declare(self, command: Command, portal: Portal) -> Steps[None]:
+        if command.name in self._portals:
+            raise Failure.DUPLICATE_PORTAL.error(f"the cursor {command.name[:64]!r} is open already")
+        self._require_room(len(self._portals), PORTALS_MAX, "portals", portal.size + portal.prepared.size)
+        cursor = self._portals[command.name] = Portal(
+            prepared=replace(portal.prepared, command=None, promised=None),
+            values=portal.values,
+            binary=(command.binary,),
+            size=portal.size,
+            cursors=portal.cursors,
+            hold=command.hold,
+        )
+        yield from cursor.read_ahead(self._transaction.settings)
+        yield backend.complete(command.verb)
 
     def _obey(self, command: Command) -> Steps[str]:
         """Returns the tag of the answer."""
@@ -166,6 +215,8 @@ class Session:
                 transaction.save(name)
             case Verb.RELEASE:
                 transaction.release(name)
+            case _ if verb is Verb.UNLISTEN or (verb in {Verb.SET, Verb.RESET} and name == "session authorization"):
+                pass  # a session listens to nothing, and never changes its user
             case Verb.SET | Verb.RESET if name:
                 transaction.set(name, command.value, local=command.local)
             case Verb.SET | Verb.RESET:
@@ -181,7 +232,7 @@ class Session:
             yield backend.warning(Failure.NO_TRANSACTION.error("no transaction has begun"))
         verb = Verb.ROLLBACK if before is Status.FAILED else command.verb
         transaction.end(commit=verb is Verb.COMMIT)
-        yield from self._close_portals()
+        yield from self._end_portals(commit=verb is Verb.COMMIT)
         if command.chain and before is not Status.IDLE:
             transaction.status = Status.OPEN
         return verb
@@ -219,6 +270,19 @@ class Session:
         self._require_usable(self._portals[name].prepared.command)
         return self._portals[name]
 
+    def _cursor(self, name: str) -> Portal:
+        portal = self._portal(name)
+        if portal.prepared.command or portal.prepared.copy:
+            raise Failure.NO_SUCH_PORTAL.error(f"the portal {name[:64]!r} is no cursor", hint="DECLARE makes one")
+        return portal
+
+    def _cursors(self) -> tuple[str, ...]:
+        return tuple(filter(None, self._portals))
+
+    def _fetched_by(self, prepared: Prepared) -> Portal | None:
+        command = prepared.command
+        return self._cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
+
     def _require_usable(self, command: Command | None) -> None:
         mends = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
         if self._transaction.status is Status.FAILED and not mends:
@@ -237,6 +301,12 @@ class Session:
     def _close_portal(self, name: str) -> Steps[None]:
         if name in self._portals:
             yield from self._portals.pop(name).close()
+
+    def _end_portals(self, *, commit: bool) -> Steps[None]:
+        for name, portal in list(self._portals.items()):
+            portal.committed = portal.committed or (commit and portal.hold)
+            if not portal.committed:
+                yield from self._close_portal(name)
 
     def _close_portals(self) -> Steps[None]:
         for name in list(self._portals):

@@ -30,9 +30,9 @@ class _Values:
 class Transaction:
     """Outside of BEGIN, the statements up to the next Sync form a transaction, which `settle` ends."""
 
-    def __init__(self, initial: Mapping[str, str]) -> None:
+    def __init__(self, initial: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
         self.status = Status.IDLE
-        self._initial = initial
+        self._initial, self._time_zones = initial, time_zones
         self._values = self._committed = _Values(current=initial, lasting=initial)
         self._savepoints: list[tuple[str, _Values]] = []
 
@@ -42,7 +42,12 @@ class Transaction:
 
     def set(self, name: str, value: str | None, *, local: bool = False) -> None:
         """None stands for the value with which the session began. Raises NotFound and InvalidArgument."""
-        change = {name: self._initial[known(name).name.lower()] if value is None else accepted(name, value)}
+        if value is None:
+            change = {name: self._initial[known(name).name.lower()]}
+        elif name == "timezone" and value.lower() in self._time_zones:
+            change = {name: self._time_zones[value.lower()]}
+        else:
+            change = {name: accepted(name, value)}
         lasting = self._values.lasting
         self._values = _Values(current={**self.settings, **change}, lasting=lasting if local else {**lasting, **change})
 

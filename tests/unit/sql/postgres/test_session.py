@@ -18,7 +18,7 @@ from dwd.sql.core.statements import Mode, Statement, Value
 from dwd.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, Inbox
 from dwd.sql.postgres.core.parameters import ARRAY_BYTES_MAX, ELEMENTS_MAX
 from dwd.sql.postgres.core.portals import Run, Steps, Stop
-from dwd.sql.postgres.core.session import PORTALS_MAX, STATEMENTS_MAX, Session
+from dwd.sql.postgres.core.session import PORTALS_MAX, QUERIES_A_TEXT_MAX, STATEMENTS_MAX, Session
 from dwd.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
 from dwd.sql.postgres.core.types import BY_OID
 from tests.sampling import examples
@@ -42,7 +42,7 @@ class Client:
     """Drives a session as a connection does."""
 
     def __init__(self) -> None:
-        self.session, self.inbox = Session(DEFAULTS), Inbox()
+        self.session, self.inbox = Session(DEFAULTS, {"europe/berlin": "Europe/Berlin"}), Inbox()
         self.session.ready()
         self.statements: list[Statement] = []
         self.open: dict[Run, Iterator[Part]] = {}
@@ -119,7 +119,7 @@ class Client:
         ),
         (["set application_name = a; fail"], "C(SET) E(42601) Z(I)"),
         (
-            ["set time zone 'Asia/Tokyo'", "set threads = 9", "set server_version = '1'"],
+            ["set time zone 'Mars/Gale'", "set threads = 9", "set server_version = '1'"],
             "E(22023) Z(I) E(42704) Z(I) E(55P02) Z(I)",
         ),
         (
@@ -127,6 +127,38 @@ class Client:
             "C(SET) C(DISCARD ALL) C(DEALLOCATE ALL) Z(I)",
         ),
         (["deallocate nope", "begin; discard all"], "E(26000) Z(I) C(BEGIN) E(25001) Z(E)"),
+        (['set time zone "europe/berlin"'], "C(SET) S(TimeZone=Europe/Berlin) Z(I)"),
+        (["begin; rows 1;; rows 0; commit;"], "C(BEGIN) T D(0) C(SELECT 1) T C(SELECT 0) C(COMMIT) Z(I)"),
+        (["rows 0; /* /* ; */ */"], "T C(SELECT 0) Z(I)"),
+        (["rows 0; fail; rows 1"], "T C(SELECT 0) E(42601) Z(I)"),
+        (
+            ["SET SESSION AUTHORIZATION DEFAULT;UNLISTEN *;SELECT pg_advisory_unlock_all();CLOSE ALL"],
+            "C(SET) C(UNLISTEN) T D C(SELECT 1) C(CLOSE CURSOR ALL) Z(I)",
+        ),
+        (
+            ["declare C cursor for rows 7; fetch c; move 2 in c; fetch absolute 5 c; fetch all from c", "fetch c"],
+            (
+                "C(DECLARE CURSOR) T D(0) C(FETCH 1) C(MOVE 2) T D(4) C(FETCH 1) T D(5) D(6) C(FETCH 2) Z(I) "
+                "E(34000) Z(I)"
+            ),
+        ),
+        (
+            ["declare c cursor with hold for rows 2", "move prior c", "fetch c; close c; fetch c"],
+            "C(DECLARE CURSOR) Z(I) E(0A000) Z(I) T D(0) C(FETCH 1) C(CLOSE CURSOR) E(34000) Z(I)",
+        ),
+        (
+            ["begin; declare c cursor with hold for rows 2; rollback; fetch c"],
+            "C(BEGIN) C(DECLARE CURSOR) C(ROLLBACK) E(34000) Z(I)",
+        ),
+        (
+            ["declare c cursor with hold for rows 9 wide then fail", "move all c", "fetch c"],
+            "C(DECLARE CURSOR) Z(I) E(22000) Z(I) E(34000) Z(I)",
+        ),
+        (
+            ["declare c cursor for rows 1", "declare c scroll cursor for rows 1", "declare"],
+            "E(25P01) Z(I) E(0A000) Z(I) E(42601) Z(I)",
+        ),
+        (["copy (rows 0) to stdout; copy (rows 0 then fail) to stdout"], "H c C(COPY 0) H E(22000) Z(I)"),
     ],
 )
 def test_simple_queries_are_answered_as_postgresql_does(texts: list[str], answer: str) -> None:
@@ -134,12 +166,41 @@ def test_simple_queries_are_answered_as_postgresql_does(texts: list[str], answer
 
 
 @pytest.mark.parametrize(
-    "text", ["rows 1; commit; --", "show tables", "begin /* /* */ ; */ x", "--" + "x" * 5000 + " begin"]
+    "text",
+    [
+        "x ';' \";\" $a$;$a$ E'\\';' (;) -- ;",
+        "copy t to 'file'",
+        "copy t from stdin",
+        "show tables",
+        "begin /* /* */ ; */ x",
+        "--" + "x" * 5000 + " begin\nx",
+    ],
 )
 def test_all_that_is_no_command_reaches_the_guard_whole_and_in_its_place(text: str) -> None:
     client = Client()
     client(f"reset all;{text}")
     assert [statement.text for statement in client.statements] == [" " * len("reset all;") + text]
+
+
+def test_text_holds_a_bounded_number_of_queries_and_the_watch_sees_what_follows_each() -> None:
+    client = Client()
+    assert client("rows 0;" * (QUERIES_A_TEXT_MAX + 1)).endswith("C(SELECT 0) E(54000) Z(I)")
+    assert (len(client.statements), client.statements[-1].following) == (QUERIES_A_TEXT_MAX, ";rows 0;")
+
+
+@pytest.mark.parametrize(
+    "options", ["(", "(format xml)", "csv csv", "binary header", "delimiter 'ab'", "quote '!'", "encoding 'latin1'"]
+)
+def test_copy_with_bad_options_starts_no_query(options: str) -> None:
+    client = Client()
+    assert (client(f"copy t to stdout {options}"), client.statements) == ("E(22023) Z(I)", [])
+
+
+def test_small_cursor_frees_its_slot_and_a_fetch_can_be_suspended() -> None:
+    client = Client()
+    client("begin", parse("declare c cursor for rows 9"), bind(), execute())
+    assert not client.open
+    assert client(parse("fetch 3 c"), bind(), execute(rows=2), execute(rows=2)) == "1 2 D(0) D(1) s D(2) C(FETCH 1)"
 
 
 def test_query_runs_once_for_describe_and_execute_and_is_suspended_at_each_limit() -> None:
@@ -244,6 +305,8 @@ def test_impossible_length_or_type_ends_the_connection_before_any_body_came(head
 NAMES, KINDS = st.sampled_from(["", "a"]), st.sampled_from([b"S", b"P"])
 TEXTS = st.sampled_from(
     ["rows 3", "rows 1 then fail", "fail", "", "begin", "commit", "rollback", "show all", "discard all"]
+) | st.sampled_from(
+    ["declare a cursor for rows 9", "fetch 2 a", "move a", "rows 1; close a", "copy (rows 0) to stdout"]
 )
 WHOLE = st.one_of(
     st.builds(query, TEXTS),
