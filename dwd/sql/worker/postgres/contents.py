@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import product
 from typing import Any, TypeAlias
 
 from dwd.sql.core.answers import Column
 from dwd.sql.core.catalogue import Catalogue, Table, View
 from dwd.sql.postgres.core.settings import DATABASE, SCHEMA, SETTINGS
-from dwd.sql.postgres.core.types import BY_OID, modifier_of, type_of
+from dwd.sql.postgres.core.types import BY_NAME, BY_OID, PgType, modifier_of, type_of
 from dwd.sql.worker.postgres.relations import COLUMNS, INFORMATION
 
 OWNER = "dwd"
@@ -30,6 +31,10 @@ _CATALOGUE_OIDS = {
 }
 _TABLESPACE = {"oid": 1_663, "spcname": "pg_default", "spcowner": _OWNER_OID}
 _UTF8 = 6
+_PSEUDO_TYPES = {2_249: "record", 2_275: "cstring", 2_277: "anyarray", 2_278: "void", 2_279: "trigger"}
+_CSTRING_OID, _ANYARRAY_OID, _FIRST_FUNCTION_OID = 2_275, 2_277, 10_000
+TYPE_FUNCTIONS = {"typinput": "in", "typoutput": "out", "typreceive": "recv", "typsend": "send"}
+"""The columns of pg_type that name a function, and how that name ends."""
 
 Rows: TypeAlias = Iterator[dict[str, Any]]
 
@@ -37,8 +42,8 @@ Rows: TypeAlias = Iterator[dict[str, Any]]
 class Contents:
     """`settings` are those that the session has changed."""
 
-    def __init__(self, catalogue: Catalogue, settings: Mapping[str, str]) -> None:
-        self._user, self._changed = catalogue.user, settings
+    def __init__(self, catalogue: Catalogue, settings: Mapping[str, str], cursors: Sequence[str] = ()) -> None:
+        self._user, self._changed, self._cursors = catalogue.user, settings, cursors
         self._unreadable = catalogue.unreadable
         self._sources: dict[int, Table | View] = {}
         sources: list[Table | View] = [*catalogue.tables, *catalogue.views]
@@ -54,9 +59,11 @@ class Contents:
         makers: dict[str, Callable[[], Rows]] = {
             "pg_attribute": self._columns,
             "pg_class": self._relations,
+            "pg_cursors": lambda: ({"name": name} for name in self._cursors),
             "pg_database": _databases,
             "pg_description": self._descriptions,
             "pg_namespace": _schemas,
+            "pg_proc": _functions,
             "pg_roles": self._roles,
             "pg_settings": self._settings,
             "pg_tables": lambda: self._relations(Table),
@@ -77,7 +84,8 @@ class Contents:
             "settings": lambda: {row["name"].lower(): row["setting"] for row in self._settings()},
             "roles": lambda: {row["oid"]: row["rolname"] for row in self._roles()},
             "schemas": lambda: {oid: name for name, oid in _SCHEMAS.items()},
-            "types": lambda: {oid: kind.spelled for oid, kind in BY_OID.items()},
+            "types": lambda: {oid: kind.spelled for oid, kind in BY_OID.items()} | _PSEUDO_TYPES,
+            "functions": lambda: {row["proname"]: str(row["oid"]) for row in _functions()},
             "type_names": lambda: {oid: kind.name for oid, kind in BY_OID.items()},
             "relations": lambda: {
                 **{oid: name for name, oid in _CATALOGUE_OIDS.items()},
@@ -202,10 +210,30 @@ def _schemas() -> Rows:
         yield {**named, "oid": oid, "nspowner": _OWNER_OID, "catalog_name": DATABASE, "schema_owner": OWNER}
 
 
+def _functions() -> Rows:
+    """Lists the functions that pg_type names. Drivers recognize types by them."""
+    results = {_function_prefix(kind): _ANYARRAY_OID if kind.element else oid for oid, kind in BY_OID.items()}
+    for oid, (prefix, ending) in enumerate(product(results, TYPE_FUNCTIONS.values()), _FIRST_FUNCTION_OID):
+        yield {
+            "oid": oid,
+            "proname": prefix + ending,
+            "pronamespace": _SCHEMAS["pg_catalog"],
+            "proowner": _OWNER_OID,
+            "prokind": "f",
+            "prorettype": {"out": _CSTRING_OID, "send": BY_NAME["bytea"].oid}.get(ending, results[prefix]),
+        }
+
+
+def _function_prefix(kind: PgType) -> str:
+    if kind.element is not None:
+        return "array_"
+    separated = kind.category in {"D", "T"} or kind.name in {"json", "jsonb", "numeric", "uuid"}
+    return f"{kind.name}_" if separated else kind.name
+
+
 def _types() -> Rows:
     arrays = {kind.element.oid: oid for oid, kind in BY_OID.items() if kind.element is not None}
     for oid, kind in BY_OID.items():
-        stem = kind.name if kind.element is None else "array_"
         yield {
             "oid": oid,
             "typname": kind.name,
@@ -218,10 +246,7 @@ def _types() -> Rows:
             "typdelim": ",",
             "typelem": 0 if kind.element is None else kind.element.oid,
             "typarray": arrays.get(oid, 0),
-            "typinput": f"{stem}in",
-            "typoutput": f"{stem}out",
-            "typreceive": f"{stem}recv",
-            "typsend": f"{stem}send",
+            **{column: _function_prefix(kind) + ending for column, ending in TYPE_FUNCTIONS.items()},
             "typalign": "i",
             "typstorage": "p",
             "typtypmod": -1,

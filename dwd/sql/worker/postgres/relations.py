@@ -44,6 +44,7 @@ COLUMNS = {
     "pg_constraint": "oid:oid conname:text connamespace:oid contype:char condeferrable:bool condeferred:bool "
     "convalidated:bool conrelid:oid contypid:oid conindid:oid conparentid:oid confrelid:oid confupdtype:char "
     "confdeltype:char confmatchtype:char conislocal:bool conkey:ints confkey:ints conbin:text",
+    "pg_cursors": "name:text",
     "pg_database": "oid:oid datname:text datdba:oid encoding:int datlocprovider:char datistemplate:bool "
     "datallowconn:bool datconnlimit:int dattablespace:oid datcollate:text datctype:text daticulocale:text datacl:texts",
     "pg_depend": "classid:oid objid:oid objsubid:int refclassid:oid refobjid:oid refobjsubid:int deptype:char",
@@ -53,9 +54,11 @@ COLUMNS = {
     "extconfig:ints extcondition:texts",
     "pg_index": "indexrelid:oid indrelid:oid indnatts:int indnkeyatts:int indisunique:bool indisprimary:bool "
     "indisexclusion:bool indimmediate:bool indisclustered:bool indisvalid:bool indisready:bool indisreplident:bool "
-    "indkey:ints indcollation:ints indclass:ints indoption:ints indexprs:text indpred:text",
+    "indkey:ints indcollation:ints indclass:ints indoption:ints indexprs:text indpred:text indnullsnotdistinct:bool",
     "pg_inherits": "inhrelid:oid inhparent:oid inhseqno:int inhdetachpending:bool",
+    "pg_language": "oid:oid lanname:text",
     "pg_namespace": "oid:oid nspname:text nspowner:oid nspacl:texts",
+    "pg_opclass": "oid:oid opcmethod:oid opcname:text opcnamespace:oid opcintype:oid opcdefault:bool",
     "pg_policy": "oid:oid polname:text polrelid:oid polcmd:char polpermissive:bool polroles:ints polqual:text "
     "polwithcheck:text",
     "pg_proc": "oid:oid proname:text pronamespace:oid proowner:oid prolang:oid prokind:char prosecdef:bool "
@@ -64,9 +67,12 @@ COLUMNS = {
     "pg_publication": "oid:oid pubname:text pubowner:oid puballtables:bool",
     "pg_publication_namespace": "oid:oid pnpubid:oid pnnspid:oid",
     "pg_publication_rel": "oid:oid prpubid:oid prrelid:oid prqual:text prattrs:ints",
+    "pg_range": "rngtypid:oid rngsubtype:oid rngmultitypid:oid rngcollation:oid",
     "pg_rewrite": "oid:oid rulename:text ev_class:oid ev_type:char ev_enabled:char is_instead:bool",
     "pg_roles": "oid:oid rolname:text rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool "
     "rolcanlogin:bool rolreplication:bool rolconnlimit:int rolvaliduntil:time rolbypassrls:bool rolconfig:texts",
+    "pg_sequence": "seqrelid:oid seqtypid:oid seqstart:oid seqincrement:oid seqmax:oid seqmin:oid seqcache:oid "
+    "seqcycle:bool",
     "pg_settings": "name:text setting:text unit:text category:text short_desc:text extra_desc:text context:text "
     "vartype:text source:text min_val:text max_val:text enumvals:texts boot_val:text reset_val:text",
     "pg_shdescription": "objoid:oid classoid:oid description:text",
