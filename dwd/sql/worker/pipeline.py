@@ -17,7 +17,8 @@ from dwd.sql.worker.failures import explained
 from dwd.sql.worker.files.binding import bind_files
 from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.numbers import require_exact
-from dwd.sql.worker.postgres.dialect import check_postgres
+from dwd.sql.worker.postgres.introspection import check_with_introspection
+from dwd.sql.worker.postgres.parameter_types import inferred_types, with_types
 from dwd.sql.worker.postgres.translation.translator import translated
 from dwd.sql.worker.query import Query
 from dwd.sql.worker.spills import Spills
@@ -33,6 +34,8 @@ def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
         order = daemon.order()
         limits = order.limits
         sandbox.limit(limits)
+        if zone := order.statement.settings.get("timezone"):
+            connection.execute("SET GLOBAL TimeZone = ?", [zone])
         database.lock(connection, spills, limits, order.statement.dialect)
         query = Query(
             connection=connection,
@@ -51,11 +54,13 @@ def compiled(query: Query) -> Compiled:
     """Has the statement watched and checked, and binds all that it names."""
     query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
     if query.statement.dialect is Dialect.POSTGRES:
-        checked, position = check_postgres(query)
+        checked, position = check_with_introspection(query)
     else:
         checked = check(query.statement, query.catalogue)
         position = checked.position
     bind_files(query, checked)
+    if types := inferred_types(query, checked):
+        checked, position = with_types(checked, position, types)
     if query.statement.dialect is Dialect.POSTGRES:
         checked, position = translated(query.connection, checked, position)
     checked = with_exact_parameters(query.connection, checked, query.statement.dialect)
@@ -65,6 +70,7 @@ def compiled(query: Query) -> Compiled:
         text=checked.text,
         values=checked.values,
         parameters=checked.parameters,
+        parameter_types={name: kind.name for name, kind in types.items()},
         explain=checked.explain,
         position=position,
         scans=scans,

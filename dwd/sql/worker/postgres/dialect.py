@@ -45,7 +45,10 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         if place := position(error):
             error.fields["position"] = original(place)
         raise
-    connection, contents = query.connection, Contents(query.catalogue, query.statement.settings)
+    connection, contents = (
+        query.connection,
+        Contents(query.catalogue, query.statement.settings, query.statement.cursors),
+    )
     define(connection, functions, contents)
     for path in checked.relations:
         name = _RELATIONS[path]
