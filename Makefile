@@ -138,10 +138,10 @@ unit: $(READY) ## unit tests only
 integration: $(READY) ## tests that start real daemons
 	$(IN_PARALLEL) -m "integration and not campaign"
 
-# S3 clients, in an environment of their own: some are large, and they pin each other's versions.
+# Clients of S3 and PostgreSQL, in an environment of their own: some are large, and they pin each other's versions.
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)
 	test -x $(S3_VENV)/bin/python || $(PYTHON) -m venv --clear $(S3_VENV)
-	@echo "installing S3 clients into $(S3_VENV), which takes a minute or two"
+	@echo "installing clients into $(S3_VENV), which takes a minute or two"
 	$(S3_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r requirements-s3.lock
 	@if command -v npm > /dev/null; then mkdir -p $(S3_VENV)/javascript && \
 		cp tests/clients/javascript/package*.json $(S3_VENV)/javascript && \
@@ -158,7 +158,7 @@ s3-conformance: $(S3_READY) ## the public suite in S3_TESTS=DIR (a checkout of c
 	@test -n "$(S3_TESTS)" || { echo "say where the suite is: S3_TESTS=DIR make s3-conformance (a checkout of ceph/s3-tests)"; exit 2; }
 	$(PY) -m tests.s3.conformance.run --suite $(S3_TESTS) --python $(S3_VENV)/bin/python
 
-campaign: $(READY) $(SECURITY_READY) ## the long tests, and every case of the sampled ones; hours (PART=2/16: one part; RECORD=1 keeps the times)
+campaign: $(READY) $(S3_READY) $(SECURITY_READY) ## the long tests, and every case of the sampled ones; hours (PART=2/16: one part; RECORD=1 keeps the times)
 	$(CAMPAIGN) -rsfE -m "campaign or sampled" $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
 
 matrix: $(READY) ## the wheel on each Python with the newest and lowest dependencies, and on XFS, btrfs and tmpfs (ONLY="3.14 xfs")

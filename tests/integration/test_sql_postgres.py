@@ -35,13 +35,13 @@ def login(cluster: Cluster, **other: str) -> dict[str, Any]:
     }
 
 
-def client(cluster: Cluster, *command: str | Path) -> str:
+def client(cluster: Cluster, *command: str | Path, seconds: float = COMMAND_SECONDS) -> str:
     variables = {f"PG{name.upper().replace('DBNAME', 'DATABASE')}": value for name, value in login(cluster).items()}
     variables["LC_ALL"] = "C"  # Debian's wrapper of psql warns of a locale that is not installed
     ran = subprocess.run(
-        command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False
+        command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=seconds, check=False
     )
-    assert (ran.returncode, ran.stderr) == (0, "")
+    assert (ran.returncode, ran.stderr) == (0, ""), ran.stdout
     return ran.stdout
 
 

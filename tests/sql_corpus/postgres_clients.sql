@@ -1,4 +1,4 @@
--- What DBeaver and Grafana ask a server, written after their sources and logs. Each statement follows a line that
+-- What programs and drivers ask a server, written after their sources and logs. Each statement follows a line that
 -- names it and says how many rows it has over the catalogue of tests/unit/sql/postgres/test_dialect.py.
 
 -- dbeaver: session, 1
@@ -120,3 +120,15 @@ LEFT JOIN (select ns.oid as nspoid, ns.nspname, r.r from pg_namespace as ns
   join (select s.r, (current_schemas(false))[s.r] as nspname
     from generate_series(1, array_upper(current_schemas(false), 1)) as s(r)) as r using (nspname)) as sp
 ON sp.nspoid = typnamespace WHERE pg_type.oid = 1009 ORDER BY sp.r, pg_type.oid DESC;
+-- npgsql: arrays are known by their receive function, 22
+SELECT t.oid, r.rngsubtype, (SELECT rngtypid FROM pg_range WHERE rngmultitypid = t.oid) FROM pg_type t
+LEFT JOIN pg_proc p ON p.oid = t.typreceive LEFT JOIN pg_range r ON r.rngtypid = t.oid WHERE p.proname = 'array_recv';
+-- adbc: types are known by their receive function, 2
+SELECT oid FROM pg_catalog.pg_type WHERE typsend != 0 AND typreceive::TEXT IN ('int8recv', 'timestamptz_recv');
+-- pgcli: functions, 1
+SELECT p.proargtypes::regtype[]::text[] FROM pg_proc p WHERE p.prorettype::regtype != 'trigger'::regtype AND proname = 'boolin';
+-- sqlalchemy: casts to regclass, 2
+SELECT pg_get_serial_sequence(CAST(CAST(attrelid AS REGCLASS) AS TEXT), attname) FROM pg_attribute
+WHERE attrelid = CAST('sales' AS REGCLASS);
+-- asyncpg: switches compilation off, 1
+SELECT current_setting('jit'), set_config('jit', 'off', false);

@@ -1,0 +1,40 @@
+"""asyncpg encodes each parameter by the type that the server describes."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime as dt
+import io
+from decimal import Decimal
+
+import asyncpg
+
+
+def test_pool_takes_parameters_of_each_type(uri: str) -> None:
+    async def ask() -> None:
+        async with asyncpg.create_pool(uri) as pool:
+            assert await pool.fetchval("select $1 + 1", 41) == 42
+            assert await pool.fetchval("select $1::numeric(9, 5)", Decimal("1.23456")) == Decimal("1.23456")
+            text = "select item from sales where id > $1 and price < $2 and day >= $3 and item like $4 limit $5"
+            assert await pool.fetchval(text, 1, 2.5, dt.date(2026, 1, 1), "j%", 1) == "jam"
+            assert await pool.fetchval("select array_agg(id order by id) from sales where id = any($1)", [1, 3]) == [
+                1,
+                3,
+            ]
+            text = "select key from objects where bucket = $1 and size > $2 and modified > now() - $3"
+            assert await pool.fetchval(text, "shop", 5, dt.timedelta(days=1)) == "sales.csv"
+
+    asyncio.run(ask())
+
+
+def test_cursors_and_copy(uri: str) -> None:
+    async def ask() -> None:
+        connection, output = await asyncpg.connect(uri), io.BytesIO()
+        async with connection.transaction():
+            cursor = await connection.cursor("select * from range($1)", 100)
+            assert (await cursor.forward(10), (await cursor.fetchrow())[0]) == (10, 10)
+        await connection.copy_from_table("sales", columns=["id"], output=output, format="csv", header=True)
+        assert output.getvalue() == b"id\n1\n2\n3\n"
+        await connection.close()
+
+    asyncio.run(ask())
