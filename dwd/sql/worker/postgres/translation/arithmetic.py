@@ -31,6 +31,9 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
     left, right = widened(context, [_beside(context, left, right), _beside(context, right, left)])
     kinds = {context.kind(left), context.kind(right)}
     widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
+    if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
+        # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
+        return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
     if name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "/" and kinds <= {"int", "decimal"} and 0 < max(scales) <= 9:
