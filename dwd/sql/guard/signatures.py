@@ -53,6 +53,7 @@ _WRITE = (
     r"|delete from |insert into |update \S+ (?:\. \S+ )?set |grant \w+ (?:\w+ )?(?:on|to) |shutdown (?:$|;|CUT|with)"
     r"|exec(?:ute)? (?:\(|@|master|xp_|sp_|immediate)|declare @ |copy (?:\(|\S+ (?:to|from) )|attach (?:database )?S "
     r"|(?:install|load) (?:S |\w+ (?:$|;|CUT))|export database "
+    r"|set (?:local |session )?dwd \. purpose (?:=|to) "
     r"|set (?:global )?\w+ = |pragma \w+ (?:$|[;=(]|CUT)|call \w+ \( )"
 )
 
@@ -142,8 +143,10 @@ _UNMISTAKABLE: dict[Technique, tuple[str, ...]] = {
     Technique.TIME: (r" waitfor delay [S@]", r" ; select (?:sleep|pg_sleep) \( N \) "),
 }
 
-IN_SCRIPT = Signatures({Technique.STACKED: _IN_TEXT[Technique.STACKED]})
-SESSION_COMMANDS = re2.compile(r" ; (?:set|copy) ")
+SESSION_COMMANDS = re2.compile(
+    r" ; (?:copy (?:[^; ]+ )+to stdout|set (?:\w+_timeout|client_\w+|\w*transaction_\w+|\w+style|application_name"
+    r"|bytea_output|extra_float_digits|jit|search_path|standard_conforming_strings|timezone)) "
+)
 """A PostgreSQL client may send these behind a query."""
 UNMISTAKABLE = Signatures(_UNMISTAKABLE)
 IN_TEXT = Signatures(_ANYWHERE, _IN_TEXT)

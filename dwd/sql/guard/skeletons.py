@@ -62,11 +62,12 @@ _SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?>/\*\*/[A-Za-z]++)++")
 _PIECES_MAX = 10
 _BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
 # Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.
-_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b|[A-Z]{4})[A-Za-z]{4}\b)?"
+_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b|[A-Z]{4}|ToDo)[A-Za-z]{4}\b)?"
 _NEXT_CLAUSE = r"(?i:(?:and|or) [\w.(]{1,80} ?(?:[=<>!]|(?:like|in|is|not)\b)|order by\b|group by\b|limit \d)"
 _SAYS_NOTHING = re.compile(rf"{_COMMENT}(?:[-;\x00\s]*+$|\))")
 _HIDES_CLAUSE = re.compile(rf"{_COMMENT} ?{_NEXT_CLAUSE}")
-_SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_NEXT_CLAUSE})""")
+_SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_NEXT_CLAUSE}|(?i:to stdout))""")
+_BLANK_COMMENT = re.compile(r"\s*+--[-\s]*+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,16 +90,16 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
     text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
     text = _SPLIT_WORDS.sub(_rejoined, text)
     code: list[Token] = []
-    tight, last, cut, swallows = 0, 0, False, False
+    tight, last, cut, swallows, quoted = 0, 0, False, False, False
     for token in islice(tokens(text), tokens_max):
         ends = token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0")
         if token.kind is not Kind.COMMENT and not ends:
             code.append(token)
-            cut = False
+            cut, quoted = False, quoted or token.kind in (Kind.STRING, Kind.QUOTED)
             continue
         comment = text[token.start :] if ends else token.text
         touches = bool(code) and code[-1].end == token.start
-        swallows = swallows or bool(code and _SWALLOWS.match(comment))
+        swallows = swallows or bool(quoted and _SWALLOWS.match(comment))
         # On a line of its own, a comment that says nothing is a ruler.
         empty = _SAYS_NOTHING.match(comment) and not (code and "\n" in text[max(code[-1].end, last) : token.start])
         cut = not token.closed or bool(empty or (touches and _HIDES_CLAUSE.match(comment)))
@@ -106,13 +107,25 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
             break
         last = token.end
         tight += touches and comment.endswith("*/") and " " not in comment and text[last : last + 1] not in " ,)\r\n"
+    symbols = list(_symbols(code))
+    if cut and tokens_max is None and _cuts_nothing(text, code, symbols):
+        cut = False
     return Skeleton(
-        text=" ".join(["", *_symbols(code), *(["CUT"] if cut or swallows else []), ""]),
+        text=" ".join(["", *symbols, *(["CUT"] if cut or swallows else []), ""]),
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,
         operands=tuple(islice(_operands(text, code), OPERANDS_MAX)),
         patterns=tuple(islice(_patterns(code), OPERANDS_MAX)),
     )
+
+
+def _cuts_nothing(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
+    """Says whether a query of several lines ends in 1=1 and an empty comment, as an edit by hand leaves it."""
+    if "\n" not in text or next((one for one in reversed(symbols) if one not in ");"), "") not in ("TRUE", "FALSE"):
+        return False
+    # Scanners write line breaks in the place of all spaces.
+    line = text[: code[-1].end].rpartition("\n")[2]
+    return " " in line and bool(_BLANK_COMMENT.fullmatch(text, code[-1].end))
 
 
 def _rejoined(match: re.Match[str]) -> str:

@@ -46,8 +46,10 @@ def inspect(statement: Statement) -> tuple[Finding, ...]:
 
 def _in_text(text: str) -> set[Technique]:
     skeleton = skeleton_of(text)
-    if found := _in_query(skeleton):
-        return found
+    return _in_query(skeleton) or _in_operands(skeleton)
+
+
+def _in_operands(skeleton: Skeleton) -> set[Technique]:
     suspects = chain(filterfalse(_REQUEST.match, skeleton.operands), filter(_closes_pattern, skeleton.patterns))
     operands = _within_bounds(("", operand) for operand in suspects)
     return next(filter(None, (_in_encoded_value(operand) for _, operand in operands)), set())
@@ -61,8 +63,9 @@ def _in_script(statement: Statement) -> set[Technique]:
     clause = signatures.FIRST_CLAUSE.search(skeleton.text)
     if clause is None:
         return set()
-    found = signatures.IN_SCRIPT.found_in(signatures.SESSION_COMMANDS.sub(" ; w ", skeleton.text[clause.start() :]))
-    return found | {Technique.COMMENT} if skeleton.swallows else found
+    rest = signatures.SESSION_COMMANDS.sub(" ; w ", skeleton.text[clause.start() :])
+    found = signatures.IN_TEXT.found_in(signatures.IDIOMS.sub(" w", rest))
+    return found | {Technique.COMMENT} if skeleton.swallows else found or _in_operands(skeleton)
 
 
 def _closes_pattern(pattern: str) -> bool:

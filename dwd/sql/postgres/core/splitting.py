@@ -44,7 +44,7 @@ def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
     if wrapped is None and following == len(text):
         return Prepared(text=text, command=None), following
     prepared = wrapped or Prepared(text=text[:end], command=None)
-    prepared.following = text[end:]
+    prepared.following = text[outer[-1].end if prepared.copy else end :]
     return prepared, max(following, min(end + 1, len(text)))
 
 

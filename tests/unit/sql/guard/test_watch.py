@@ -48,16 +48,15 @@ def test_condition_that_is_always_true_counts_only_before_a_cutting_comment(cond
     assert inspect(Statement(text=f"select * from t where a = 7 OR {condition} --"))
 
 
-@pytest.mark.parametrize(
-    ("following", "suspected"),
-    [
-        ("; set statement_timeout = 5; copy t to stdout; select 1 where true; commit", False),
-        ("; set dwd.purpose = care; --'", True),
-        ("; drop table t", True),
-    ],
-)
-def test_statements_behind_a_query_count_only_if_they_look_pasted(following: str, *, suspected: bool) -> None:
-    assert bool(inspect(Statement(text="select * from t where a = 'x'", following=following))) is suspected
+@pytest.mark.parametrize("comment", ["-- all rows", "--", "-----", "-- ToDo", "-- kids'"])
+def test_comment_that_cuts_nothing_off_is_no_finding_in_a_query_of_several_lines(comment: str) -> None:
+    for lines in ("where 1=1 {}\n  and a = 7", "where a = 7\n  or 1=1 {}", "where (a = 7 or true); {}\n"):
+        assert not inspect(Statement(text="select * from t\n" + lines.format(comment)))
+
+
+@pytest.mark.parametrize("rest", ["'' or 1=1 --'", "(7) or 1=1 --)", "7 or 1=1-- and b = 2", "7 union select 1 --"])
+def test_payload_is_found_in_a_query_of_several_lines(rest: str) -> None:
+    assert inspect(Statement(text=f"select * from t\nwhere a = {rest}\n"))
 
 
 def test_an_encoded_payload_in_a_pattern_is_found_if_it_ends_the_pattern() -> None:
