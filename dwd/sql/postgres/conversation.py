@@ -63,7 +63,7 @@ class Conversation:
         self._link, self._visitor, self._means = link, visitor, means
         self._runs: dict[Run, Running] = {}
         self._current: Running | None = None
-        self._doubted = self._leaving = False
+        self._doubted = self._leaving = self._cancelled = False
         self._answered = True
         """The last message was one that is answered with ReadyForQuery."""
         self._steps = 0
@@ -75,6 +75,7 @@ class Conversation:
         try:
             await self._link.send(session.ready())
             while (frame := await self._frame(idle_seconds)).kind != TERMINATE:
+                self._cancelled = False
                 await self._follow(session.receive(frame))
                 self._current, self._heard_at = None, self._means.clock.monotonic()
                 self._answered = frame.kind in {QUERY, SYNC, FUNCTION_CALL}
@@ -83,7 +84,8 @@ class Conversation:
                 await running.stop()
 
     def cancel(self) -> None:
-        """Cancels the query that the client is waiting for, if there is one."""
+        """Cancels the query that the client is waiting for, or else the next one of the same message."""
+        self._cancelled = True
         if self._current is not None:
             self._current.cancel()
 
@@ -143,6 +145,8 @@ class Conversation:
                 return error
             self._runs[run] = Running(self._means.queries.run(asker, run.statement))
         self._current = self._runs[run]
+        if self._cancelled:
+            self._current.cancel()
         part = await self._current.part()
         self._queried_at = self._means.clock.monotonic()
         if isinstance(part, DwError):

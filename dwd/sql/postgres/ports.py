@@ -38,3 +38,5 @@ class PostgresOptions:
     connections_max: int = 100
     """It includes the room that is kept for clients who sign in or cancel."""
     idle_seconds: float = 3_600.0
+    infer_parameter_types: bool = True
+    """Sessions begin with this value of the setting dwd.infer_parameter_types."""

@@ -102,7 +102,9 @@ class PostgresServer:
                 cancelled.cancel()
             return
         visitor = await self._reception.sign_in(link, opening)
-        settings = at_startup(opening.parameters)
+        settings = at_startup(
+            opening.parameters, self._means.time_zones, infer_types=self._options.infer_parameter_types
+        )
         self._require_room(visitor.request.who)
         link.admit()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.

@@ -25,6 +25,8 @@ ROWS_COUNTED_MAX = 5_000
 """Rows are counted on the event loop, so a large batch is cut in several steps."""
 READ_AHEAD_BYTES = 256 * KIB
 """A cursor reads so much when it is declared. A smaller result then holds no slot, and has no deadline."""
+COMMITTED, INNERMOST = -1, sys.maxsize
+"""The depth of a cursor that has outlived its transaction, and that of a portal which any error closes."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -87,7 +89,7 @@ class Prepared:
     def require_promised(self, columns: Sequence[Column]) -> None:
         if self.promised not in {None, _oids(columns)}:
             message = "the types of the result differ from those that were described"
-            hint = "prepare the statement again, and cast parameters whose types are open"
+            hint = "prepare the statement again, and cast open parameters and the columns that come from read($1)"
             raise Failure.NOT_SUPPORTED.error(message, hint=hint)
 
     def statement(
@@ -123,8 +125,10 @@ class Portal:
     past_end: bool = False
     hold: bool = False
     """It is a cursor WITH HOLD."""
-    committed: bool = False
-    """It has outlived its transaction. Only CLOSE and a failure of its own query end it."""
+    depth: int = INNERMOST
+    """A cursor is closed by a rollback that leaves at most so many savepoints."""
+    _settings: Mapping[str, str] = field(default_factory=dict)
+    """The session's settings when the query started."""
     _columns: tuple[Column, ...] | None = None
     _run: Run | None = None
     _rows: bytes = b""
@@ -179,10 +183,10 @@ class Portal:
             hint = "fetch all rows of a cursor as text, or all as binary"
             raise Failure.NOT_SUPPORTED.error("the format cannot change once a cursor has moved", hint=hint)
         yield from self.close()
-        committed, self.committed = self.committed, False
+        depth, self.depth = self.depth, INNERMOST
         self.binary, self._columns = binary, None
-        yield from self.read_ahead(settings)
-        self.committed = committed
+        yield from self.read_ahead(self._settings)
+        self.depth = depth
 
     def close(self) -> Steps[None]:
         run, self._run, self._rows, self._left = self._run, None, b"", 0
@@ -195,7 +199,7 @@ class Portal:
             return self._columns
         if (command := self.prepared.command) is None:
             statement = self.prepared.statement(settings, Mode.RUN, self.values, self.binary)
-            self._run = Run(replace(statement, cursors=self.cursors))
+            self._run, self._settings = Run(replace(statement, cursors=self.cursors)), settings
             self._columns = (yield from _head_of(self._run)).columns
         else:
             rows = _shown_rows(command, settings)
@@ -223,7 +227,7 @@ class Portal:
             try:
                 part = yield run
             except DwError:
-                self.committed = False
+                self.depth = INNERMOST
                 raise
             if isinstance(part, Batch):
                 return part

@@ -19,8 +19,8 @@ from dwd.sql.postgres.core.commands import Command, Verb
 from dwd.sql.postgres.core.cursors import fetch
 from dwd.sql.postgres.core.frontend import Bind, Close, Describe, Execute, Frame, Message, Parse, Query
 from dwd.sql.postgres.core.parameters import values_of
-from dwd.sql.postgres.core.portals import Portal, Prepared, Steps
-from dwd.sql.postgres.core.settings import SETTINGS
+from dwd.sql.postgres.core.portals import COMMITTED, INNERMOST, Portal, Prepared, Steps
+from dwd.sql.postgres.core.settings import PURPOSE, SETTINGS
 from dwd.sql.postgres.core.splitting import statement_at
 from dwd.sql.postgres.core.transaction import Status, Transaction
 
@@ -104,12 +104,16 @@ class Session:
     def _query(self, text: str, size: int) -> Steps[None]:
         """Answers the statements of a text in turn, up to the first that fails."""
         self._statements.pop("", None)
-        start = queries = 0
+        start, queries, purpose = 0, 0, ""
         while True:
             prepared, end = yield from statement_at(text, start)
             if start and prepared.command == Command(verb=Verb.EMPTY):
                 break
             self._require_usable(prepared.command)
+            if queries:
+                self._require_purpose(prepared, purpose, start + 1)
+            else:
+                purpose = self._transaction.settings[PURPOSE]
             queries += bool(prepared.text)
             if queries > QUERIES_A_TEXT_MAX:
                 message = f"a text holds at most {QUERIES_A_TEXT_MAX} queries"
@@ -196,6 +200,7 @@ class Session:
             hold=command.hold,
         )
         yield from cursor.read_ahead(self._transaction.settings)
+        cursor.depth = self._transaction.depth
         yield backend.complete(command.verb)
 
     def _obey(self, command: Command) -> Steps[str]:
@@ -208,13 +213,13 @@ class Session:
                     yield backend.warning(Failure.IN_TRANSACTION.error("a transaction has begun already"))
                 transaction.status = Status.OPEN
             case Verb.ROLLBACK if name:
-                transaction.roll_back_to(name)
+                yield from self._roll_back_to(name)
             case Verb.COMMIT | Verb.ROLLBACK:
                 return (yield from self._end(command))
             case Verb.SAVEPOINT:
                 transaction.save(name)
             case Verb.RELEASE:
-                transaction.release(name)
+                self._release(name)
             case _ if verb is Verb.UNLISTEN or (verb in {Verb.SET, Verb.RESET} and name == "session authorization"):
                 pass  # a session listens to nothing, and never changes its user
             case Verb.SET | Verb.RESET if name:
@@ -224,6 +229,18 @@ class Session:
             case _:
                 return (yield from self._forget(command))
         return verb
+
+    def _roll_back_to(self, savepoint: str) -> Steps[None]:
+        self._transaction.roll_back_to(savepoint)
+        for name, portal in list(self._portals.items()):
+            if self._transaction.depth <= portal.depth < INNERMOST:
+                yield from self._close_portal(name)
+
+    def _release(self, savepoint: str) -> None:
+        self._transaction.release(savepoint)
+        for portal in self._portals.values():
+            if self._transaction.depth < portal.depth < INNERMOST:
+                portal.depth = self._transaction.depth
 
     def _end(self, command: Command) -> Steps[str]:
         transaction = self._transaction
@@ -288,6 +305,21 @@ class Session:
         if self._transaction.status is Status.FAILED and not mends:
             raise Failure.TRANSACTION_FAILED.error("a statement of this transaction has failed")
 
+    def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
+        """A statement behind a query may come from a pasted value, so it can only keep or clear the query's purpose."""
+        match prepared.command:
+            case None | Command(verb=Verb.DECLARE):
+                wanted = self._transaction.settings[PURPOSE]
+            case Command(verb=Verb.SET | Verb.RESET, name=name, value=value) if name in {"", PURPOSE}:
+                wanted = value if name and value is not None else self._transaction.initial[PURPOSE]
+            case Command(verb=Verb.DISCARD, value="all"):
+                wanted = self._transaction.initial[PURPOSE]
+            case _:
+                return
+        if wanted not in {"", purpose}:
+            message = f"{PURPOSE} cannot change after a query in the same text"
+            raise Failure.FIXED_SETTING.error(message, hint="set it at the start of another text", position=position)
+
     def _require_room(self, count: int, most: int, what: str, size: int) -> None:
         # A portal keeps its statement, also after that was closed.
         statements = {
@@ -304,8 +336,9 @@ class Session:
 
     def _end_portals(self, *, commit: bool) -> Steps[None]:
         for name, portal in list(self._portals.items()):
-            portal.committed = portal.committed or (commit and portal.hold)
-            if not portal.committed:
+            if commit and portal.hold:
+                portal.depth = COMMITTED
+            if portal.depth >= self._transaction.depth:
                 yield from self._close_portal(name)
 
     def _close_portals(self) -> Steps[None]:

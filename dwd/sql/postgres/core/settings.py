@@ -11,6 +11,7 @@ from dwd.sql.core.errors import Failure
 
 DATABASE, SCHEMA = "dwd", "public"
 PURPOSE = "dwd.purpose"
+INFER_TYPES = "dwd.infer_parameter_types"
 SERVER_VERSION = f"15.0 (dwd {VERSION})"
 """Clients choose their queries of the catalogue by the number."""
 VALUE_CHARACTERS_MAX = 256
@@ -54,6 +55,7 @@ _ALL = (
     _fact("default_table_access_method", "heap", "It has no effect."),
     _fact("default_transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
     _fact("default_transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}", reported=True),
+    _choice(INFER_TYPES, "on", "If it is off, parameters without a type are described as text.", f"{_ON}|{_OFF}"),
     _choice(PURPOSE, "", "Why protected data is read: a word such as treatment.", r"[\w-]*"),
     _choice("extra_float_digits", "1", "Floats are always written exactly.", r"-?\d{1,2}"),
     _fact("in_hot_standby", "off", "Every node answers alike.", reported=True),
@@ -75,7 +77,7 @@ _ALL = (
         "TimeZone",
         "UTC",
         "The zone in which times are shown and read: UTC, or a name such as Europe/Berlin.",
-        r"(etc/)?(utc|gmt)|\+?0+(:00)?|local",
+        r"(etc/)?(utc|gmt)|\+?0+(:00)?",
         reported=True,
     ),
     _fact("transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
@@ -103,17 +105,26 @@ def accepted(name: str, value: str) -> str:
     return setting.default if setting.constant else value
 
 
-def at_startup(parameters: Mapping[str, str]) -> dict[str, str]:
+def at_startup(
+    parameters: Mapping[str, str], time_zones: Mapping[str, str] | None = None, *, infer_types: bool = True
+) -> dict[str, str]:
     """Returns the settings with which a session begins. Raises NotFound and InvalidArgument.
 
-    Drivers send their machine's time zone unasked. It is ignored, and the client is told that the zone is UTC.
+    Drivers send their machine's time zone unasked. That is ignored, and only a zone among the options counts.
     """
     if parameters.get("database", "") != DATABASE:
         raise Failure.NO_SUCH_DATABASE.error(f"the only database is {DATABASE}")
     given = {name.lower(): value for name, value in parameters.items() if not name.startswith("_pq_.")}
-    wanted = {**_options(given.get("options", "")), **given}
+    options = _options(given.get("options", ""))
+    zone = (time_zones or {}).get(options.get("timezone", "").lower(), DEFAULTS["timezone"])
+    wanted = {INFER_TYPES: "on" if infer_types else "off", **options, **given}
     skipped = {"user", "database", "options", "timezone"}
-    return {**DEFAULTS, **{name: accepted(name, value) for name, value in wanted.items() if name not in skipped}}
+    chosen = {name: accepted(name, value) for name, value in wanted.items() if name not in skipped}
+    return {**DEFAULTS, **chosen, "timezone": zone}
+
+
+def infers_types(changed: Mapping[str, str]) -> bool:
+    return not re.fullmatch(_OFF, changed.get(INFER_TYPES, ""), re.IGNORECASE)
 
 
 def timeout_seconds(settings: Mapping[str, str]) -> float | None:

@@ -32,7 +32,7 @@ class Transaction:
 
     def __init__(self, initial: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
         self.status = Status.IDLE
-        self._initial, self._time_zones = initial, time_zones
+        self.initial, self._time_zones = initial, time_zones
         self._values = self._committed = _Values(current=initial, lasting=initial)
         self._savepoints: list[tuple[str, _Values]] = []
 
@@ -40,10 +40,15 @@ class Transaction:
     def settings(self) -> Mapping[str, str]:
         return self._values.current
 
+    @property
+    def depth(self) -> int:
+        """The number of savepoints."""
+        return len(self._savepoints)
+
     def set(self, name: str, value: str | None, *, local: bool = False) -> None:
         """None stands for the value with which the session began. Raises NotFound and InvalidArgument."""
-        if value is None:
-            change = {name: self._initial[known(name).name.lower()]}
+        if value is None or (name, value.lower()) == ("timezone", "local"):
+            change = {name: self.initial[known(name).name.lower()]}
         elif name == "timezone" and value.lower() in self._time_zones:
             change = {name: self._time_zones[value.lower()]}
         else:
@@ -52,7 +57,7 @@ class Transaction:
         self._values = _Values(current={**self.settings, **change}, lasting=lasting if local else {**lasting, **change})
 
     def reset_all(self) -> None:
-        self._values = _Values(current=self._initial, lasting=self._initial)
+        self._values = _Values(current=self.initial, lasting=self.initial)
 
     def end(self, *, commit: bool) -> None:
         if commit:

@@ -280,6 +280,37 @@ async def test_cancel_ends_the_query_and_not_the_session_and_needs_the_key(door:
         await connection.cancel_safe()
 
 
+async def test_cancel_between_two_queries_ends_the_text(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with await door.connect() as connection:
+        find = door.keys.find
+
+        async def cancel_first(access_key: str) -> Credential | None:
+            if door.queries.asked:
+                monkeypatch.undo()
+                await connection.cancel_safe()
+            return await find(access_key)
+
+        monkeypatch.setattr(door.keys, "find", cancel_first)
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            await connection.execute("rows 1; rows 2; rows 3")
+        await connection.cancel_safe()  # it does nothing to an idle session
+        await connection.execute("rows 4")
+    assert [statement.text for _, statement in door.queries.asked] == ["rows 1", "rows 4"]
+
+
+async def test_session_begins_in_the_time_zone_of_its_options(door: Door) -> None:
+    async with await door.connect(options="-c TimeZone=asia/tokyo") as connection:
+        await connection.execute("set time zone utc; set time zone local")
+        assert connection.info.parameter_status("TimeZone") == "Asia/Tokyo"
+
+
+@pytest.mark.parametrize(("options", "value"), [("", "off"), ("-c dwd.infer_parameter_types=on", "on")])
+async def test_node_gives_the_default_for_inferring_types(open_door: Opener, options: str, value: str) -> None:
+    async with await (await open_door(infer_parameter_types=False)).connect(options=options) as connection:
+        await connection.execute("reset all")
+        assert await (await connection.execute("show dwd.infer_parameter_types")).fetchone() == (value,)
+
+
 @pytest.mark.parametrize("text", ["wait", "rows 1000000 wide"])
 async def test_query_ends_when_its_client_goes_away_and_never_runs_far_ahead_of_it(door: Door, text: str) -> None:
     wire = await door.session()
