@@ -1,6 +1,6 @@
 """Edits the forms with which drivers read the catalogue, and defines the functions that only they call.
 
-It runs before the dialect. Invariants: an edit holds only constants, and the guard checks the edited text.
+It runs before the dialect. Invariants: an edit holds no value, and the guard checks the edited text.
 """
 
 from __future__ import annotations
@@ -12,11 +12,13 @@ from typing import LiteralString
 from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
 from dwd.sql.core.errors import position
+from dwd.sql.core.statements import Mode
 from dwd.sql.guard.checked import Checked
 from dwd.sql.guard.edits import Edit, edited, origin
 from dwd.sql.guard.tokens import Kind, Token, tokens
 from dwd.sql.worker.postgres.contents import TYPE_FUNCTIONS, Contents
 from dwd.sql.worker.postgres.dialect import check_postgres
+from dwd.sql.worker.postgres.placeholders import read_placeholders, require_named_columns, with_numbers
 from dwd.sql.worker.query import Query
 
 _NOTHING = Token(Kind.SIGN, "", 0, 0)
@@ -42,7 +44,10 @@ _MACROS: Mapping[str, tuple[LiteralString, str]] = {
 
 def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int]]:
     """Does what `check_postgres` does, after the edits."""
-    edits = sorted(_Forms(query.statement.text).edits())
+    describes = query.statement.mode is Mode.DESCRIBE and not query.statement.parameters
+    reads = read_placeholders(query.statement.text) if describes else []
+    forms = _Forms(query.statement.text).edits()
+    edits = sorted([*reads, *(one for one in forms if not any(read.start <= one.start < read.end for read in reads))])
     text = edited(query.statement.text, edits)
 
     def original(place: int) -> int:
@@ -54,6 +59,10 @@ def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int
         if place := position(error):
             error.fields["position"] = original(place)
         raise
+    if reads:
+        require_named_columns(checked)
+    if describes:
+        checked = with_numbers(checked)
     lower = text.lower()
     for name, (definition, lookup) in _MACROS.items():
         if name in lower:

@@ -16,6 +16,7 @@ from dwd.sql.guard.checked import Checked, Node
 from dwd.sql.guard.edits import Edit, edited, origin
 from dwd.sql.guard.tokens import Kind, tokens
 from dwd.sql.guard.tree import nodes
+from dwd.sql.postgres.core.settings import infers_types
 from dwd.sql.postgres.core.types import BY_NAME, JSON, TEXT, PgType, type_of
 from dwd.sql.worker.query import Query
 from dwd.sql.worker.syntax.expressions import cast, constant, mapped, operands
@@ -38,8 +39,11 @@ def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
     """Returns types only where a PostgreSQL client asks for a description. Parameters that stay text are left out."""
     statement = query.statement
     declared = {str(number) for number, oid in enumerate(statement.parameter_oids, 1) if oid}
-    wanted = {name for name, value in checked.values.items() if value is None} - declared
+    wanted = set(checked.parameters) - statement.parameters.keys() - declared
     if not wanted or (statement.dialect, statement.mode) != (Dialect.POSTGRES, Mode.DESCRIBE):
+        return {}
+    # asyncpg's own lookup of types passes a list, whatever the program around it does.
+    if not infers_types(statement.settings) and "typeinfo_tree" not in statement.text:
         return {}
     inference = _Inference(TypedTree(query.connection, checked), wanted, checked.text.encode())
     return {name: kind for name, kind in inference.types().items() if kind is not TEXT}
@@ -68,7 +72,7 @@ class _Inference:
             for use, source, is_array in _hints(node):
                 if self._is_open(use) and (kind := self._kind_of(source)):
                     kind = BY_NAME.get(f"_{kind.name}", TEXT) if is_array else kind
-                    if not function_name(node) or self._fits(use, kind, node, place.parents):
+                    if function_name(node) not in _SAME_TYPE or self._fits(use, kind, node, place.parents):
                         self._types[use["identifier"]] = kind
         for node, place in order:
             for use in filter(self._is_open, operands(node) if "function_name" in node else ()):
@@ -112,6 +116,8 @@ def _hints(node: Node) -> Iterator[_Hint]:
         yield node["child"], own or node, own is not None and "list" in written
     elif kind == "LIMIT_MODIFIER":
         yield from ((node[field], BY_NAME["int8"], False) for field in ("limit", "offset") if field in node)
+    elif function_name(node) in {"round", "trunc"}:
+        yield from ((digits, BY_NAME["int4"], False) for digits in arguments(node)[1:])
     elif node.get("subquery_type") == "ANY":
         scalar = {field: value for field, value in node.items() if field != "child"}
         yield node["child"], scalar | {"subquery_type": "SCALAR", "comparison_type": "INVALID"}, False
