@@ -30,3 +30,8 @@ class Postgres(Section):
     idle_minutes: int = Field(
         default=60, ge=1, le=10_080, description="A session ends when its client has sent nothing for so long."
     )
+    infer_parameter_types: bool = Field(
+        default=True,
+        description="Describe parameters with their inferred types, as PostgreSQL does. Switch it off for programs "
+        "that give asyncpg every value as text. A session overrides it with dwd.infer_parameter_types.",
+    )

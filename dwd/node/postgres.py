@@ -90,6 +90,7 @@ async def serving_postgres(
         tls_proxy=section.tls_proxy,
         connections_max=essentials.descriptors.sql,
         idle_seconds=section.idle_minutes * 60.0,
+        infer_parameter_types=section.infer_parameter_types,
     )
     server = PostgresServer(means, essentials.seam, options)
     async with AsyncExitStack() as stack:
