@@ -83,12 +83,14 @@ def _exact_instant(
     connection: duckdb.DuckDBPyConnection, name: str, text: str, kinds: list[str], dialect: Dialect
 ) -> Value:
     for kind in sorted(_RESOLUTIONS.keys() & kinds):
+        if kind == "DATE" and dialect is Dialect.POSTGRES:
+            continue  # PostgreSQL reads the date alone, and node-postgres sends every date with a time
         both = "SELECT epoch_us(try_cast($1 AS TIMESTAMPTZ)), epoch_us(try_cast($1 AS TIMESTAMP))"
         ((instant, local),) = connection.execute(both, [text]).fetchall()
         # PostgreSQL's drivers send local times with an offset, and rely on the server to ignore it.
         meant = local if dialect is Dialect.POSTGRES else instant
         if meant is not None and (meant != local or meant % _RESOLUTIONS[kind]):
-            if dialect is Dialect.DUCKDB and _TEXT.isdisjoint(kinds):
+            if _TEXT.isdisjoint(kinds):
                 with suppress(OverflowError):
                     return (_EPOCH + dt.timedelta(microseconds=meant)).replace(tzinfo=None)
             raise _changed(name, kind)

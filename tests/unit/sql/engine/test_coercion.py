@@ -45,9 +45,14 @@ def test_text_is_compared_with_all_of_its_digits(sql: Sql) -> None:
         ("where [qty] = $1", "[3.1]", Dialect.DUCKDB),
         ("order by coalesce(qty::decimal(38), $1)", Decimal("2.5"), Dialect.DUCKDB),
         ("where qty > $1", "2.5", Dialect.POSTGRES),
-        ("where d < $1", "2024-01-01 10:00", Dialect.POSTGRES),
     ],
 )
 def test_parameter_is_refused_when_it_would_be_changed(sql: Sql, clause: str, value: Value, dialect: Dialect) -> None:
     with pytest.raises(DwError, match=r"would be changed|not a valid integer"):
         sql.run(f"from {ROW} {clause}", {"1": value}, dialect=dialect)
+
+
+def test_postgresql_port_reads_the_date_of_a_timestamp_beside_a_date(sql: Sql) -> None:
+    values: dict[str, Value] = {"1": "2024-01-01T00:30:00.000+01:00", "2": "2024-01-01 10:00:00.2"}
+    text = f"select d = $1, ts::timestamp_s < $2 from {ROW}"
+    assert sql.run(text, values, dialect=Dialect.POSTGRES).rows == [[True, True]]
