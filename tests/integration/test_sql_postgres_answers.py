@@ -78,7 +78,7 @@ def test_port_gives_the_answer_of_postgresql_or_an_error(make_cluster: Callable[
             right, got = ask(postgres, case), ask(port, case)
             found = verdict(right, got)
             counts[found] += 1
-            if (found is Verdict.REFUSED, found is Verdict.DIFFERENT) != (case.refused, case.differs):
+            if found is Verdict.DIFFERENT or (found is Verdict.REFUSED) != case.refused:
                 unexpected.append(f"{found}: {case.text} {case.values}\n  PostgreSQL: {right}\n  dwd: {got}")
     summary = ", ".join(f"{counts[one]} {one}" for one in Verdict)
     print(f"\n{counts.total()} cases: {summary}")  # noqa: T201 - the count is the result of the campaign

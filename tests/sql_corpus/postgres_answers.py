@@ -48,7 +48,6 @@ class Case:
     text: str
     values: list[Any]
     refused: bool
-    differs: bool = False
 
 
 @dataclass(frozen=True)
@@ -62,12 +61,10 @@ def cases() -> list[Case]:
     found = []
     for line in Path(__file__).with_suffix(".sql").read_text().splitlines():
         if line and not line.startswith("--"):
-            text, _, values = line.removesuffix(" -- refused").removesuffix(" -- differs").partition(" -- with ")
+            text, _, values = line.removesuffix(" -- refused").partition(" -- with ")
             if not text.startswith(("select ", "with ", "values ")):
                 text = f"select {text} from t order by t.id"
-            found.append(
-                Case(text, json.loads(values or "[]"), line.endswith(" -- refused"), line.endswith(" -- differs"))
-            )
+            found.append(Case(text, json.loads(values or "[]"), line.endswith(" -- refused")))
     return found
 
 

@@ -1,7 +1,6 @@
 -- What tests/integration/test_sql_postgres_answers.py asks both PostgreSQL and dwd, one case a line.
 -- An expression is computed for each row of the table t, which postgres_answers.py defines.
 -- "-- with" gives parameters as JSON. "-- refused" marks what PostgreSQL answers and dwd refuses.
--- "-- differs" marks the differences that docs/design/sql-postgres-dialect.md lists.
 
 -- Arithmetic
 7 / 2
@@ -199,7 +198,7 @@ concat_ws('-', s, i, o)
 row(1, 'a b', null)
 (i, s)::text
 array[true, false]::text
-array[[1, 2], [3, 4]] -- differs
+array[[1, 2], [3, 4]] -- refused
 
 -- Byte strings
 '\x616263'::bytea
@@ -537,7 +536,7 @@ j::jsonb ->> 'b'
 '{"/a": 1, "a": 2}'::json ->> '/a'
 '{"*": 1}'::json ->> '*'
 '{"$ref": 1}'::json ->> '$ref'
-'{"a": 1.50}'::json ->> 'a' -- differs
+'{"a": 1.50}'::json ->> 'a'
 '{"a": 1, "a": 2}'::jsonb ->> 'a'
 '{"bb":1,"c":[1,2]}'::jsonb::text
 '{"a":1,"b":2}'::jsonb = '{"b": 2, "a": 1}'::jsonb
@@ -645,7 +644,7 @@ select o, count(*) from t group by o order by count desc, o
 select o, grouping(o), sum(i) from t group by rollup(o) order by 1, 2
 select o from t group by o having sum(id) / 2 = 2 order by 1
 select count from (select count(*) from t) x
-select * from (select 1, 2) x -- differs
+select * from (select 1, 2) x
 select x.i / z.id from t x left join t z on z.id = x.id / 2 order by x.id
 select id / 2 from t join t u using (id) order by id
 select h from t, lateral (select i / 2 h) x order by id
@@ -668,7 +667,7 @@ select g::date from generate_series(timestamp '2024-01-31', '2024-04-01', '1 mon
 select id, e from t, unnest(a) e order by 1, 2
 select * from unnest(array['a', 'b']) with ordinality
 select * from json_each('{"a": 1}')
-select x from (select 1 p, 'a' q) x -- differs
+select x from (select 1 p, 'a' q) x
 select * from t order by id
 select count(*) from generate_series(1, 200) where round(random() * 2) not in (0, 1, 2)
 
@@ -730,7 +729,7 @@ select id from t where (i, id) in (select i, id from t) order by id
 select id from t where i > all(select id from t)
 select sum(f) over w / 2 from t window w as (order by i desc) order by id
 select max(length(s)) / 4, min(a) from t
-select sum(r) from t -- differs
+select sum(r) from t
 select count(distinct (i, o)) from t
 select * from (values (1.5), ('2.25')) v
 select * from t order by id limit all offset 4
@@ -746,7 +745,7 @@ select (regexp_matches('a12', '(\d+)'))[1]::int
 select split_part(s, $1, 1), count(*) from t group by split_part(s, $1, 1) order by 1 -- with ["_"]
 select to_char(d, $1), s ~ $2 from t group by to_char(d, $1), s ~ $2 order by 1 -- with ["YYYY", "n"]
 select id from t order by id limit $1 -- with ["2"]
-select id from t where d = $1 -- with ["2024-02-29 10:00"] -- refused
+select id from t where d = $1 -- with ["2024-02-29 10:00"]
 select id from t where ts > $1 -- with ["2024-02-29 14:00+02"]
 extract(epoch from ts - timestamp '2020-01-01') / 3600
 extract(year from age(date '2030-01-01', d))
@@ -772,8 +771,8 @@ double precision '1.5'
 - (-i)
 (-2) ^ 2
 2::numeric ^ 64
-1e308::float8 * 10 -- differs
-(n / 4)::text -- differs
+1e308::float8 * 10
+(n / 4)::text -- refused
 b::numeric * b
 n * 1.19 * 100
 0.1::real + 0.2::real
@@ -807,7 +806,7 @@ a[5:6]
 a = array[5, null]
 (string_to_array(s, '_'))[2]
 (j::jsonb -> 'a')::text
-json_build_object('a', 1)::text -- differs
+json_build_object('a', 1)::text
 to_json(f)
 to_json(b::numeric * b)
 j::json ->> s
@@ -876,8 +875,8 @@ null::numeric
 null::jsonb
 null::char(2)
 s::name
-'r'::"char" -- differs
-substring(s, $1, $2) -- with ["2", "2"] -- differs
+'r'::"char" -- refused
+substring(s, $1, $2) -- with ["2", "2"] -- refused
 round(n, $1) -- with [1]
 ts - $1::interval -- with ["1 day"]
 $1::text is null or s = $1 -- with ["1.5"]
@@ -887,5 +886,202 @@ select sum(n)::int, avg(i)::numeric(5, 2), avg(i)::numeric from t
 select s from t where s is not null order by lower(s) desc, length(s)
 select id, i::text from t where i > 0 order by t.i
 select id, rank() over (order by b), b::text from t order by id
-select * from (select *, b::text from t) x order by id limit 0 -- differs
+select * from (select *, b::text from t) x order by id limit 0
 select max(b), b::text from t group by b order by max(b)
+
+-- Queries in the style of analysts, BI tools and ORMs
+select count(*), count(i), count(distinct o), sum(i), avg(i), min(d), max(ts) from t
+select o, round(100.0 * count(*) / sum(count(*)) over (), 1) as pct from t group by o order by o
+select o, 100 * count(*) / sum(count(*)) over () / 3 as pct from t group by o order by 1
+select sum(case when o then 1 else 0 end) / count(*) as rate from t
+select sum(case when o then 1 else 0 end)::float / nullif(count(*), 0) as rate from t
+select count(*) filter (where i > 0) * 100 / count(i) from t
+select sum(b) / count(*), sum(b) / 1024 / 1024 as mb from t
+select round(avg(n), 2), round(avg(i)), round(stddev(n), 3), avg(n)::numeric(10, 1) from t
+select date_trunc('week', d)::date as week, count(*) from t group by 1 order by 1 desc
+select date_trunc('quarter', tz) as q, sum(n) from t group by date_trunc('quarter', tz) order by q
+select to_char(ts, 'YYYY-MM') as month, count(*) from t group by to_char(ts, 'YYYY-MM') order by 1
+select to_char(ts, 'YYYY-MM') as month, count(*) from t group by month order by month
+select to_char(d, 'YYYY'), count(*) from t group by rollup(to_char(d, 'YYYY')) order by 1, 2
+select extract(dow from d) as dow, extract(isodow from d), extract(week from d), extract(doy from d) from t order by id
+select floor(extract(epoch from tz) / 300) * 300 as "time", avg(f) from t group by 1 order by 1
+select cast(trunc(extract(year from "t"."d")) as integer) as "yr:d:ok", sum("t"."n") as "sum:n:ok" from "t" group by 1 order by 1
+select (cast(date_trunc('week', cast((ts + interval '1 day') as timestamp)) as date) + interval '-1 day') as ts from t order by 1
+select (date_trunc('day', cast(d as date)) + (-extract(dow from d) * interval '1 day')) as w from t order by id
+select floor((n - -10.0) / 12.5) * 12.5 + -10.0 as n, count(*) from t group by floor((n - -10.0) / 12.5) * 12.5 + -10.0 order by 1
+select distinct on (o) o, id, ts from t order by o, ts desc
+select id, rank() over (order by n desc), dense_rank() over (order by o), ntile(2) over (order by id) from t order by id
+select id, (n - lag(n) over w) / nullif(lag(n) over w, 0) as growth from t window w as (order by id) order by id
+select id, avg(i) over (order by id rows between 2 preceding and current row) from t order by id
+select id, sum(n) over (order by d range between interval '2 years' preceding and current row) from t order by id
+select id, ts - lag(ts) over (order by ts) as gap from t order by id
+select avg(ts - timestamp '2020-01-01'), sum(ts - timestamp '2020-01-01'), max(ts) - min(ts) from t -- refused
+select percentile_cont(0.95) within group (order by b), percentile_disc(0.5) within group (order by i) from t
+select percentile_cont(array[0.25, 0.75]) within group (order by i) from t
+select percentile_disc(0.25) within group (order by i desc) from t
+select string_agg(s, ', ' order by s desc), array_agg(distinct o), bool_or(o) from t
+with m as (select o, sum(i) as total, count(*) as c from t group by o) select o, total / c, total / 2.0 from m order by o
+with m as (select sum(b) as total from t) select b * 100 / total from t, m order by id
+with m as (select extract(year from d) as y from t) select y / 10 * 10 from m order by 1
+with m as (select 1 as v union all select extract(year from d) from t) select v / 2 from m order by 1
+with m as (select 'all' as g, count(*) as v from t union all select 'b', sum(b) from t) select g, v / 2 from m order by 1
+with m as (select sum(i) v from t group by o) select sum(v) / 3, max(v) / 3 from m
+with recursive c(x) as (select 100 union all select x / 3 from c where x > 1) select * from c
+select g::date, count(t.id) from generate_series('2024-02-27'::date, '2024-03-01'::date, '1 day') g left join t on t.d = g::date group by 1 order by 1
+select * from generate_series(timestamp '2024-01-31', timestamp '2024-05-01', interval '1 month')
+select * from generate_series(1, 3) as g
+select * from unnest(array['a', 'b']) as tag
+select id, tag, pos from t, unnest(w) with ordinality as u(tag, pos) order by 1, 3
+select tag, count(*) from t, unnest(w) tag group by tag order by tag
+select id, unnest(a) / 2 from t order by 1, 2
+select t.id, x.m from t left join lateral (select max(u.i) / 2 as m from t u where u.id < t.id) x on true order by 1
+select * from (select id, i from t) x join (select id, i from t) y using (id) order by id
+select * from (select s, id from t) x join (select k, id from t) y using (id) order by id
+select x.id, y.id from t x full join t y on x.i = y.id order by 1, 2
+select id from t where i not in (select i from t where id > 3)
+select exists (select 1 from t where s = 'Bonn'), (select max(i) from t)
+select (1) as "a" from t where upper(s::text) like upper($1) limit 1 -- with ["%bo%"]
+select id from t where (tz at time zone 'Europe/Berlin')::date = $1 -- with ["2024-07-02"]
+select id from t where d >= $1 order by id -- with ["2024-02-29T10:00:00.000+01:00"]
+select id from t where d between '2021-01-03 10:00:00' and '2024-02-29 23:59:59' order by id
+select id from t where ts between $1 and $2 order by id limit $3 offset $4 -- with ["2021-01-01", "2024-02-29", 5, 0]
+select id from t where s like '%' || $1 || '%' escape '/' order by id -- with ["/_"]
+select id from t where ($1::text is null or s = $1) and o = $2 order by id -- with ["Bonn", "t"]
+select id from t where id in ($1, $2) order by id desc fetch first 1 rows only -- with [1, 2]
+select count(*) as count_1 from (select t.id as t_id from t where t.o is not true) as anon_1
+select t.i / cast($1 as numeric) as anon_1 from t order by id -- with [2]
+select coalesce(json_agg(x), '[]') from (select id, s, n, ts from t order by id) x
+select row_to_json(x) from (select id, f, o, d, a from t order by id) x
+select coalesce(sum(n), 0), coalesce(max(s), 'none'), coalesce(avg(i), 0) from t where id > 9
+select i::text from t order by i
+select abs(i) as i from t order by i + 0, id
+select -id as id from t order by id * 2
+select id % 2 as id, count(*) from t group by id order by 1
+select k::numeric from t order by k::numeric desc
+select ts::date, count(*) from t group by ts::date order by ts::date
+select i::text from t order by abs(i), id
+select o::int, count(*) from t group by o having count(*) > 1 order by o
+select ts::date, ts::time from t where ts > '2000-01-01' order by id
+select max(i), min(i), max(b) from t group by o order by max(b)
+select o, s, grouping(o, s), count(*) from t group by cube(o, s) order by 3, 1, 2
+select s from t union select k from t except select '' order by 1 desc
+select i from t union all select n from t order by 1
+select d from t union all select ts from t order by 1
+select corr(i, f), var_pop(i), covar_samp(i, f), regr_r2(i, f) from t
+select id, percent_rank() over (order by i), cume_dist() over (order by i) from t order by id
+select (row_number() over (order by id) - 1) / 2 as page from t order by id
+select id, d - (row_number() over (order by d))::int from t order by id
+select round(100.0 * sum(i) / 3, 1) || '%' from t
+select 'avg: ' || avg(i) from t -- refused
+select avg(r), max(r), sum(f), avg(f) from t
+select sum(o::int) / 2, sum(length(s)) / 4, sum(coalesce(i, 0)) / 3, sum(abs(i)) / 3 from t
+select sum(coalesce(length(s), 0)) / 4, sum(abs(d - date '2020-01-01')) / 7 from t
+select sum(case when o then d - date '2020-01-01' else 0 end) / 7 from t
+select sum(1) / 2, sum(array_length(a, 1)) / 4 from t
+select ID, T.S, Count(*) As Cnt from T group by 1, 2 order by 1
+age(date '2025-03-01', d)
+age(timestamp '2025-03-31 01:00', ts)
+extract(year from age(date '2025-01-01', d))
+date_part('day', timestamp '2025-01-01' - ts)
+extract(epoch from timestamp '2025-01-01' - ts) / 3600
+extract(epoch from age(date '2025-01-01', d))
+extract(epoch from ts)::bigint
+extract(epoch from d)::text
+(date '2025-01-01' - d) / 7
+(date '2025-01-01' - d) / 365.25
+tz - timestamptz '2020-01-01 12:00+00'
+ts - d
+date_trunc('month', d) + interval '1 month - 1 day'
+d + i * interval '1 week'
+ts + (i || ' days')::interval
+f * interval '1 hour'
+(ts - timestamp '2020-01-01') / 7
+interval '1.5 months', interval '90 minutes', interval '36 hours'
+extract(year from d) || '-Q' || extract(quarter from d)
+lpad(extract(month from d)::text, 2, '0')
+date_trunc('hour', ts) + date_part('minute', ts)::int / 15 * interval '15 min'
+to_timestamp(b / 1000)
+ts at time zone 'UTC' at time zone 'America/New_York'
+date(tz), ts::time, make_date(2024, id, 1)
+to_char(tz, 'Dy, FMDD FMMonth YYYY HH12:MI am')
+date_bin('15 minutes', ts, timestamp '2001-01-01')
+to_char(n, 'FM999,990.00') -- refused
+greatest(i, n), least(d, date '2022-01-01'), nullif(s, '')
+coalesce(n, 0)::text
+'$' || n * 1.19
+concat(round(f::numeric, 1), ' kg')
+case when n > 100 then 'high' when n > 0 then 'low' end
+case i / 2 when 3 then 'three' when 1 then 'one' else 'other' end
+round(b / 1024.0 / 1024, 2), ceil(b / 1000.0), round(b, -2)
+n::int, f::int, (n * 100)::bigint, (i / 2.0)::int
+round(i * 1.0 / 2), round(i::float / 2), round(i::numeric / 2)
+mod(i, 3), n % 2, i & 3, power(i, 2), -i ^ 2
+log(abs(b)), ln(abs(b)), sqrt(abs(i)), log(2, abs(b))
+round(date_part('day', d) / 2)
+r * 100, r::numeric, r::float8, coalesce(r, 0.5)
+left(s, -1), right(s, 2), position('n' in s), char_length(s)
+trim(both ' B' from s), trim(leading '0' from k), translate(s, 'no', 'N')
+split_part(s, '_', 2), replace(lower(s), ' ', '-'), md5(s)
+regexp_replace(k, '[^0-9]', '', 'g'), substring(k from '\d+'), k ~ '^\d+$'
+s ~* 'BO', s !~ 'o', s not ilike 'b%'
+case when k ~ '^[0-9]+$' then k::int end
+concat_ws('|', id, o, n, f, d, tz), s || null
+(string_to_array(s, '_'))[2], (regexp_split_to_array(s, '\s+'))[1]
+overlay(s placing '**' from 2 for 2)
+s ilike any (array['b%', 'my%']) -- refused
+cardinality(a)
+a[1:2], array_position(a, 2), 2 = any(a), array_append(a, 9)
+coalesce(w, '{}'), a = '{}'
+(j::jsonb ->> 'a')::numeric * 2
+j::jsonb -> 'b' ->> 0, j::json ->> 'c' is null
+j::jsonb -> 'c', j::jsonb -> 'c' is null
+j::jsonb::text
+jsonb_build_object('name', s, 'id', id)::text
+json_build_object('price', n) ->> 'price'
+o = 'yes', o::text, not o, o is distinct from true
+i between 0 and 5, i is null, true, null, 'x', current_date > d
+id * 1000000000
+md5(row(id, s)::text)
+select md5(x::text) from (select id, s from t order by id) x
+select count(distinct (o, i)), count(t.*) from t
+select x.id, y is null from t x left join t y on x.i = y.id order by 1
+select count(y) from t x left join t y on x.i = y.id
+
+-- Stars, the text of JSON, and operands that a rule needs twice
+select * from (select * from t x join t y on x.id = y.i) z
+select * from (select s, id from t) x full join (select k, i as id from t) y using (id) order by 1, 2
+select * from (select s, id from t) x right join (select k, i as id from t) y using (id) order by 1
+with x as (select s, id from t), y as (select * from x natural join (select i, id from t) z) select * from y order by 1
+select * from (select s, id from t) x join t using (id) join t u on u.id = t.i
+select * from (select s, id from t) x join (select i, id from t) y using (id) union all select 0, 'a', 1 order by 1
+select * from (select count(*), count(i) from t) x
+select * from (select id, i as id from t) x order by id
+select id_1 / 2 from (select 1 id) x, (select 2 id, 2.5 id_1) y
+with x as (select i from t) select (with x as (select i * 1.0 i from x) select max(i) / 2 from x), i / 2 from x order by i
+select y from t x left join t y on x.i = y.id order by x.id
+select id from t where d = $1 -- with ["2024-02-29T00:30:00.000+01:00"]
+select id from t where d = $1 -- with ["2024-02-29T23:30:00.000-05:00"]
+select json_agg(x)::text, jsonb_agg(x)::text, json_agg(n)::text from (select id, n, f, a, s from t order by id) x
+select json_object_agg(id, n)::text, jsonb_object_agg(12 - id, s)::text from t
+select json_agg(i), json_object_agg(id, i) from t where false
+select json_build_object('o', o, 'all', json_agg(json_build_object('id', id) order by id))::text from t group by o order by o
+select json_build_object('o', o)::text, count(*) from t group by json_build_object('o', o)::text order by 1
+json_build_array(n, f, s, null, a)::text, json_build_array()::text, json_build_object()::text
+jsonb_build_object('k' || id, 1, 'z', n)::text, json_build_object($1::text, $2::int)::text -- with ["a", "1"]
+json_build_object(s, 1)
+'{"s": "x\\", "a": {"b": [-1.10, 0.12345678901234567890]}, "z": "1.50, 2"}'::json -> 'a' -> 'b' ->> (id - 1)
+'{"a": 1.50, "z": "é \" 1.50, 2"}'::jsonb ->> 'z', '{"a": [1.50]}'::jsonb #>> '{a,0}', '{"a": [1.50, -2]}'::jsonb ->> 'a'
+select e ->> 'p' from json_array_elements('[{"p": 9.90}, {"p": 1e2}, {"p": null}]') e
+select j::json ->> 'a', count(*) from t group by j::json ->> 'a' order by 1
+select (select j::jsonb from t where id = 1) -> 'b' ->> 1, max(j)::jsonb ->> 'a' from t
+extract(epoch from ts)::text, floor(n / 4) * 4 || ' and more', case when o then n else 0 end::text
+f * 1e308::float8 + 1
+'inf'::float8 * f, f * (d - date '2020-01-01')
+select f * 2, sum(f) / 2 from t group by 1 order by 1
+select distinct f * 2 from t order by f * 2
+select sum(f) / count(*), sum(sum(r)) over () from t
+select unnest(array[1.5, 2]::float8[]) * 2
+select mode() within group (order by i desc) from t
+select array_agg(array[id, i]) from t -- refused
+select regexp_matches(initcap(initcap(s)), '(.)(.)', 'g') from t where id = 1
+(initcap(reverse(s)), id) in (('Nnob', 1), ('', '3'))

@@ -22,7 +22,7 @@ TRUSTED = frozenset(
 FOREIGN = {
     "dwd.sql.worker.answering": "compiled.text",  # the caller's own statement, which the guard has checked
     "dwd.sql.worker.tables.constants": "printed",  # an expression of that statement, as DuckDB prints it
-    "dwd.sql.worker.syntax.inference": "probe",  # the same, which is only bound to find its type
+    "dwd.sql.worker.syntax.inference": "probe",  # the same, checked again by the guard and only bound
 }
 """SQL that is not ours, by the module that runs it. Nothing but literals may be added to it."""
 _REARRANGING = frozenset(

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 import secrets
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, LiteralString
 
@@ -56,6 +57,10 @@ def cast(child: Node, kind: str) -> Node:
     return {"class": "CAST", "type": "OPERATOR_CAST", "child": child, "type_expr": _type(kind), "bound_type": kind}
 
 
+def column(*path: str) -> Node:
+    return {"class": "COLUMN_REF", "type": "COLUMN_REF", "column_names": list(path)}
+
+
 def select(*items: Node, **clauses: object) -> Node:
     return {**PLAIN_SELECT, "select_list": list(items), **clauses}
 
@@ -88,22 +93,44 @@ def mapped(node: Node, change: Callable[[Node], Node | None]) -> Node:
 def fill(template: LiteralString, *given: Node) -> Node:
     """Returns the expression of a template, with the given nodes in the places of $1, $2 and so on."""
     places = {str(number): node for number, node in enumerate(given, 1)}
+    filled = mapped(_parsed(template), lambda node: places.get(node.get("identifier", "")))
     if all(template.count(f"${number}") < 2 or _may_repeat(node) for number, node in places.items()):
-        return mapped(_parsed(template), lambda node: places.get(node.get("identifier", "")))
-    computed = [number for number, node in places.items() if node["class"] not in {"CONSTANT", "PARAMETER"}]
-    row = call("row", *(places[number] for number in computed))
-    places |= {number: fill('"#operands"[$1]', constant(at)) for at, number in enumerate(computed, 1)}
-    return fill('list_transform([$1], lambda "#operands": $2)[1]', row, fill(template, *places.values()))
+        return filled
+    return _with_variables(filled, given)
+
+
+def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
+    """Returns an equal expression that repeats none of the given operands that are large or volatile."""
+    known = {id(one): one for one in given}
+
+    def uses(node: Node) -> list[int]:
+        return [id(node)] if id(node) in known else [use for one in operands(node) for use in uses(one)]
+
+    repeated = {use for use, count in Counter(uses(expression)).items() if count > 1 and not _may_repeat(known[use])}
+    if not repeated:
+        return expression
+    part = expression  # the smallest one with all repetitions, because a lambda can hold no unnest
+    while len(inner := [one for one in operands(part) if not repeated.isdisjoint(uses(one))]) == 1:
+        (part,) = inner
+    if part.get("distinct"):  # its ORDER BY must repeat the argument
+        return expression
+    new = _with_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
+    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
+    return mapped(expression, lambda node: new if node is part else known.get(id(node)))
+
+
+def _with_variables(expression: Node, given: Sequence[Node]) -> Node:
+    computed = [one for one in given if one["class"] not in {"CONSTANT", "PARAMETER"}]
+    variables = {id(one): fill('"#operands"[$1]', constant(at)) for at, one in enumerate(computed, 1)}
+    body = mapped(expression, lambda node: variables.get(id(node)))
+    return fill('list_transform([$1], lambda "#operands": $2)[1]', call("row", *computed), body)
 
 
 def printed(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
     """Returns the text of a query. DuckDB reads only 256 levels of JSON, so deeper expressions are printed apart."""
     deep = {f"#{secrets.token_hex(16)}": node for node in _deep(query, 0)}
     if deep:
-        column = {"class": "COLUMN_REF", "type": "COLUMN_REF"}
-        marks = {
-            id(one): column | {"column_names": [name], "alias": one.get("alias", "")} for name, one in deep.items()
-        }
+        marks = {id(one): column(name) | {"alias": one.get("alias", "")} for name, one in deep.items()}
         query = mapped(query, lambda node: marks.get(id(node)))
     written = json.dumps({"error": False, "statements": [{"node": query}]})
     try:

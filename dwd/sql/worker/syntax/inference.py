@@ -1,29 +1,39 @@
 """Asks DuckDB's binder for the types of expressions. It binds small queries over typed NULLs, and runs none.
 
-Invariant: each source of files is bound at most once, and only if the type of a column is asked for.
+Invariants: the guard checks the names in every text before DuckDB binds it. Each source of files is bound at most once,
+and only if the type of a column is asked for.
 """
 
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 import duckdb
+from duckdb.sqltypes import DuckDBPyType
 
+from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
-from dwd.sql.guard.checked import Checked, Node
-from dwd.sql.guard.names import SCHEMA
+from dwd.sql.core.catalogue import Catalogue, View
+from dwd.sql.core.errors import Failure
+from dwd.sql.guard.checked import Checked, Node, Vocabulary
+from dwd.sql.guard.names import SCHEMA, Names
 from dwd.sql.guard.tokens import fold
 from dwd.sql.guard.tree import nodes, parse
-from dwd.sql.worker.syntax.expressions import cast, constant, mapped, printed, select
-from dwd.sql.worker.syntax.scopes import Scopes
+from dwd.sql.worker.syntax.expressions import cast, column, constant, mapped, printed, select
+from dwd.sql.worker.syntax.scopes import Scope, Scopes, tables_of
 
 INTEGERS = frozenset(
     f"{u}{name}" for u in ("", "U") for name in ("TINYINT", "SMALLINT", "INTEGER", "BIGINT", "HUGEINT")
 )
 _IN_SCOPE = frozenset({"COLUMN_REF", "SUBQUERY", "POSITIONAL_REFERENCE"})
 _NOT_BOUND = (duckdb.ProgrammingError, duckdb.DataError, duckdb.NotSupportedError)
+_STAR = {"class": "STAR", "type": "STAR"}
+_NUMBERED = re.compile(r"(.*)[_:]\d+")
+"""The name that DuckDB gives a column of a subquery if its own is taken."""
 
 
 class TypedTree:
@@ -34,12 +44,45 @@ class TypedTree:
         self.tree = parse(checked.text, checked.position)
         self.scopes = Scopes(self.tree)
         spelling = {fold(name): name for name in self.values}
-        for node in nodes(self.tree):
+        functions, table_functions = set[str](), set[str]()
+        for node, place in self.scopes.order:
             if "identifier" in node:
                 node["identifier"] = spelling[fold(node["identifier"])]
+            elif "function_name" in node:
+                is_table = place.clause == "function" and not place.parents
+                (table_functions if is_table else functions).add(fold(node["function_name"]))
+        self._vocabulary = Vocabulary(
+            relations=checked.relations, functions=frozenset(functions), table_functions=frozenset(table_functions)
+        )
+        reads = (View(name=read.name, pattern="", format="") for read in checked.reads)
+        self._catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *reads))
         self._columns = {table.name: {one.name: one.type for one in table.columns} for table in checked.tables}
         self._files = {fold(one.name) for one in checked.views} | {one.name for one in checked.reads}
         self._known: dict[object, str] = {}
+        self._probes: dict[str, DuckDBPyType | None] = {}
+        self._visible: dict[tuple[int, str], dict[str, str]] = {}
+        self._stand_ins: dict[int, Node] = {}
+        """For the entry of a WITH query, one of typed NULLs."""
+
+    def confirmed(self, text: str) -> tuple[Node, Names]:
+        """Parses a printed text. Raises a DwError if it names a table or function that this query may not use."""
+        tree = parse(text, lambda _: 0)
+        return tree, Names(tree, self._catalogue, self._vocabulary, lambda _: 0)
+
+    def columns(self, scope: Scope, source: Node, table: str = "") -> dict[str, str]:
+        """Returns the names and types of `*` or `table.*` in a source. It is empty if they do not bind."""
+        for one in tables_of(source):
+            if (entry := scope.with_query(one)) and id(entry) not in self._stand_ins:
+                found = self._star(scope, one | {"column_name_alias": []}, "")
+                is_typed = found and not any('"NULL"' in kind for kind in found.values())
+                self._stand_ins[id(entry)] = _stand_in(entry["key"], found) if is_typed else entry
+        return self._star(scope, source, table)
+
+    def _star(self, scope: Scope, source: Node, table: str) -> dict[str, str]:
+        query = select(_STAR | {"relation_name": table}, from_table=source)
+        rows = {"type": "SUBQUERY", "alias": "#row", "subquery": {"node": query}}
+        row = self._probe(self._in_scope(replace(scope, source=rows), column("#row")))
+        return {name: str(kind) for name, kind in row.children} if row is not None and row.id == "struct" else {}
 
     def type_of(self, node: Node) -> str:
         """Returns DuckDB's name of the type. It is empty for NULL, and for an expression that does not bind."""
@@ -53,7 +96,7 @@ class TypedTree:
             elif node["class"] == "COLUMN_REF":
                 found = self._type_of_column(node)
             elif node["class"] in _IN_SCOPE:
-                found = self._bound(self._without_sources(self.scopes.of(node).query_of(node)))
+                found = self._bound(self._in_scope(self.scopes.of(node), node))
             elif node["class"] == "CAST":
                 found = self._bound(select(node | {"child": constant(None)}))
             else:
@@ -78,6 +121,8 @@ class TypedTree:
             row |= {"subquery_type": "SCALAR", "comparison_type": "INVALID"}
             expression = {"class": "COMPARISON", "type": "COMPARE_EQUAL", "left": expression["child"], "right": row}
         text = printed(self.connection, select(self._without_columns(expression)))
+        if not self._is_allowed(text):
+            return [""] * len(marks)
         ((plan,),) = self.connection.execute("SELECT json_serialize_plan(?::VARCHAR)", [text]).fetchall()
         casts = dict(_casts_of_constants(json.loads(plan)))
         return [casts.get(mark, "") for mark in marks.values()]
@@ -95,10 +140,37 @@ class TypedTree:
         is_own = path[:-1] in {(), (fold(table.get("alias", name)),)}
         if is_plain and is_own and (found := self._columns_of(name).get(path[-1])):
             return found
+        if table and not path[2:] and (found := self._columns_beside(node, "".join(path[:-1])).get(path[-1])):
+            return found
         if (key := (node["scope"], path)) not in self._known:
-            self._known[key] = self._bound(self._without_sources(scope.query_of(node | {"alias": ""})))
+            self._known[key] = self._bound(self._in_scope(scope, node | {"alias": ""}))
         aliased = (self.type_of(item) for item in scope.items if (fold(item.get("alias", "")),) == path)
         return self._known[key] or next(aliased, "")
+
+    def _columns_beside(self, node: Node, table: str) -> dict[str, str]:
+        """Binds all columns of a scope at once, so that the time for a wide query grows linearly."""
+        if (key := (node["scope"], table)) not in self._visible:
+            scope = self.scopes.of(node)
+            found = {fold(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
+            unsure = {name for name in found if (base := _NUMBERED.fullmatch(name)) and base[1] in found}
+            self._visible[key] = {name: kind for name, kind in found.items() if name not in unsure and kind != '"NULL"'}
+        return self._visible[key]
+
+    def _in_scope(self, scope: Scope, expression: Node) -> Node:
+        """Returns a query of the expression that has only the WITH queries that it needs."""
+        needed, chain = _table_names(expression), []
+        for one in scope.chain():
+            needed |= _table_names(one.source or {})
+            entries: list[Node] = []
+            for entry in reversed(one.with_queries):
+                if fold(entry["key"]) in needed:
+                    entries.insert(0, self._stand_ins.get(id(entry), entry))
+                    needed |= _table_names(entries[0])
+            chain.append((one.source, tuple(entries)))
+        reduced = Scope()
+        for source, with_queries in reversed(chain):
+            reduced = Scope(outer=reduced, source=source, with_queries=with_queries)
+        return self._without_sources(reduced.query_of(expression))
 
     def _columns_of(self, name: str) -> dict[str, str]:
         if name in self._files and name not in self._columns:
@@ -127,25 +199,42 @@ class TypedTree:
                 node.update(schema_name="", qualified_name={"path": [node["table_name"]]})
             elif len(node.get("column_names", ())) > 2 and node["column_names"][0] == SCHEMA:
                 del node["column_names"][0]
-        entries = []
-        for name in sorted({fold(node.get("table_name", "")) for node in nodes(query)}):
-            if columns := self._columns_of(name):
-                row = select(*(cast(constant(None), kind) | {"alias": column} for column, kind in columns.items()))
-                entries.append({"key": name, "value": {"materialized": "CTE_MATERIALIZE_DEFAULT", "query_node": row}})
-        source = {"type": "SUBQUERY", "subquery": {"node": query}}
-        return select({"class": "STAR", "type": "STAR"}, from_table=source, cte_map={"map": entries})
+        entries = [_stand_in(name, found) for name in sorted(_table_names(query)) if (found := self._columns_of(name))]
+        return select(_STAR, from_table={"type": "SUBQUERY", "subquery": {"node": query}}, cte_map={"map": entries})
 
     def _bound(self, query: Node) -> str:
+        kind = self._probe(query)
+        return "" if kind is None or kind.id == "null" else str(kind)
+
+    def _probe(self, query: Node) -> DuckDBPyType | None:
         probe = printed(self.connection, query)
-        if probe not in self._known:
-            self._known[probe] = ""
+        if probe not in self._probes:
+            self._probes[probe] = None
             values = {one["identifier"]: self.values[one["identifier"]] for one in nodes(query) if "identifier" in one}
-            with suppress(*_NOT_BOUND):
-                if [one.type for one in self.connection.extract_statements(probe)] == [duckdb.StatementType.SELECT]:
+            if self._is_allowed(probe):
+                with suppress(*_NOT_BOUND):
                     # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
-                    kind = self.connection.sql(probe, params=values).types[0]
-                    self._known[probe] = "" if kind.id == "null" else str(kind)
-        return self._known[probe]
+                    self._probes[probe] = self.connection.sql(probe, params=values).types[0]
+        return self._probes[probe]
+
+    def _is_allowed(self, text: str) -> bool:
+        """Outside its query, the name of a WITH query could mean one of DuckDB's own tables."""
+        try:
+            self.confirmed(text)
+        except DwError as error:
+            if error.code == Failure.TOO_COMPLEX.code:
+                raise
+            return False
+        return True
+
+
+def _table_names(tree: Node) -> set[str]:
+    return {fold(node["table_name"]) for node in nodes(tree) if "table_name" in node}
+
+
+def _stand_in(name: str, columns: dict[str, str]) -> Node:
+    row = select(*(cast(constant(None), kind) | {"alias": one} for one, kind in columns.items()))
+    return {"key": name, "value": {"materialized": "CTE_MATERIALIZE_DEFAULT", "query_node": row}}
 
 
 def _casts_of_constants(plan: Node) -> Iterator[tuple[str, str]]:

@@ -30,6 +30,12 @@ class Scope:
             yield scope
             scope = scope.outer
 
+    def with_query(self, source: Node) -> Node:
+        """Returns the entry of the WITH query that a source names, or an empty node."""
+        name = "" if source.get("schema_name") else fold(source.get("table_name", ""))
+        visible = (entry for one in self.chain() for entry in reversed(one.with_queries))
+        return next((entry for entry in visible if fold(entry["key"]) == name), {})
+
     def query_of(self, expression: Node) -> Node:
         """Returns a query with one column, in which the expression sees what it sees here."""
         query = select(expression)
@@ -57,6 +63,8 @@ class Scopes:
         self._scopes: list[Scope] = []
         self.order: list[tuple[Node, Place]] = []
         """All nodes. Each comes after its operands, and after the sources that it reads."""
+        self._united: dict[int, list[Node]] = {}
+        """For an item of the first query of a set operation, those at its position in the other queries."""
         self._walk(tree, self._add(Scope()), Place())
 
     def of(self, node: Node) -> Scope:
@@ -64,21 +72,28 @@ class Scopes:
 
     def definition(self, node: Node) -> Node:
         """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
+        return [node, *self._definitions(node)][-1]
+
+    def united(self, node: Node) -> list[Node]:
+        """Returns the further expressions that set operations put into this column."""
+        return [other for one in self._definitions(node) for other in self._united.get(id(one), ())]
+
+    def _definitions(self, node: Node) -> Iterator[Node]:
         found = None
         if node.get("subquery_type") == "SCALAR":
             found = first_select(node["subquery"]["node"])["select_list"][0]
         elif node["class"] == "COLUMN_REF":
             *table, name = map(fold, node["column_names"][-2:])
             found = self._column(self.of(node), "".join(table), name)
-        return self.definition(found) if found else node
+        if found:
+            yield found
+            yield from self._definitions(found)
 
     def _column(self, scope: Scope, table: str, name: str) -> Node | None:
-        for source in _tables(scope.source):
-            own = fold(source.get("table_name", ""))
-            if table and table != (fold(source.get("alias", "")) or own):
+        for source in tables_of(scope.source):
+            if table and table != fold(alias_of(source)):
                 continue
-            visible = (entry for one in scope.chain() for entry in one.with_queries)
-            named: Node = next((entry["value"] for entry in visible if fold(entry["key"]) == own), {})
+            named: Node = scope.with_query(source).get("value", {})
             renamed = [fold(one) for one in source.get("column_name_alias") or named.get("aliases", ())]
             if "function" in source and name in (renamed or [fold(source.get("alias", ""))]):
                 return dict(source["function"])
@@ -116,7 +131,14 @@ class Scopes:
                 elif kind in ("SELECT_NODE", "JOIN", "TABLE_FUNCTION"):
                     below = Place(clause=field)
                 self._walk(child, self._add(inner) if inner else number, below)
+        if kind == "SET_OPERATION_NODE" and "NAME" not in node["setop_type"]:
+            self._unite(node["children"])
         self.order.append((node, place))
+
+    def _unite(self, queries: list[Node]) -> None:
+        for first, *others in zip(*(first_select(one)["select_list"] for one in queries), strict=False):
+            for other in others:
+                self._united.setdefault(id(first), []).extend([other, *self._united.get(id(other), ())])
 
 
 def first_select(query: Node) -> Node:
@@ -128,6 +150,10 @@ def first_select(query: Node) -> Node:
 
 def name_of(item: Node) -> str:
     return str(item.get("alias") or item.get("column_names", ("",))[-1])
+
+
+def alias_of(source: Node) -> str:
+    return str(source.get("alias") or source.get("table_name", ""))
 
 
 def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope | None:
@@ -151,7 +177,7 @@ def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope
             return None
 
 
-def _tables(source: Node | None) -> list[Node]:
+def tables_of(source: Node | None) -> list[Node]:
     if source and source["type"] == "JOIN":
-        return _tables(source["left"]) + _tables(source["right"])
+        return tables_of(source["left"]) + tables_of(source["right"])
     return [source] if source else []

@@ -42,8 +42,14 @@ ANSWERS = {
     "j::json -> 'z' is null": "t",
     "((i, null) = (7, null)) is null": "t",
     "(select array_agg(i order by i desc) from t)": "{NULL,7,2,0,-7}",
+    "json_build_object('n', n)::text": '{"n" : 2.50}',
+    """'{"a": [1.50]}'::json -> 'a' ->> 0""": "1.50",
+    "(select x::text from (select 1 p, 'a' q) x)": "(1,a)",
+    "(select sum(coalesce(length(s), 0)) / 4 from t)": "6",
 }
 OF_DUCKDB = [
+    "show tables",
+    "select p[-1] from (select split(s, '_') p from t)",
     "pivot (select 1 x, 'a' y) on y in ('a') using sum(x)",
     "select * replace (a * 2 as a), columns('b') + 1, 1 c, c::text from (select 1 a, 2 b) order by all",
     "select split('a/b', '/')[-1], 'a'.upper(), format('{}%', 1), len(generate_series(1, 3)), '\\x61b'::blob",
@@ -110,3 +116,24 @@ def test_description_has_the_types_of_the_result_when_parameters_are_open(sql: S
 def test_strings_and_names_stay_whole_when_the_query_is_printed(sql: Sql) -> None:
     result = ask(sql, r'''select 'a''); --\' || $1::varchar(3) as "b"" from x"''', "'\"$2")
     assert (result.head.columns[0].name, result.rows) == ('b" from x', [["a'); --\\'\"$"]])
+
+
+def test_star_has_the_columns_of_postgresql(sql: Sql) -> None:
+    head = ask(
+        sql, "select * from (select * from (select s, id from t) x join (select id, s from t) y using (id)) z"
+    ).head
+    assert [one.name for one in head.columns] == ["id", "s", "s"]
+
+
+def test_volatile_operand_is_evaluated_once(sql: Sql) -> None:
+    impossible = """(random() < 0.5, 1) not in ((true, 1), (false, 1)) or (random() < 0.5, 1) > (true, 2)
+        or format('%1$s%1$s', random() < 0.5) = 'tf'
+        or regexp_match(if(random() < 0.5, 'aa', 'bb'), '(.)(.)') = '{a,b}'"""
+    assert ask(sql, f"select count(*) from range(200) where {impossible}").rows == [[0]]
+
+
+def test_error_in_a_translated_call_has_its_position(sql: Sql) -> None:
+    text = "select 'é', upper(i) from t"
+    with pytest.raises(DwError) as caught:
+        ask(sql, text)
+    assert caught.value.fields["position"] == text.index("upper") + 1

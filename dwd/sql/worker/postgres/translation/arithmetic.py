@@ -9,10 +9,11 @@ from dwd.sql.worker.postgres.translation.casts import significant
 from dwd.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
 from dwd.sql.worker.postgres.translation.literals import typed
 from dwd.sql.worker.postgres.translation.text_forms import FREE_SCALE
-from dwd.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
-from dwd.sql.worker.tables.constants import function_name
+from dwd.sql.worker.syntax.expressions import call, cast, constant, digits_of, evaluating_once, fill, literal_of
+from dwd.sql.worker.tables.constants import arguments, function_name
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
+_OPERATORS = frozenset("+-*/")
 _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
     ELSE $1::DECIMAL(28, 9) END"""
@@ -82,6 +83,22 @@ def _finite(context: Context, *given: Node) -> Node:
     check = f"NOT isfinite({result}) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN error('a power is out of range or not a real number') ELSE {result} END"
     return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2]))
+
+
+def without_overflow(context: Context, node: Node) -> Node:
+    """Returns arithmetic on floats that fails where finite operands give infinity, and any other node as it is."""
+    has_float = any(one.get("postgres_kind") in {"float", "real"} for one in arguments(node))
+    if function_name(node) not in _OPERATORS or not has_float or context.kind(node) not in {"float", "real"}:
+        return node
+    terms = _terms(node)
+    finite = [fill("isfinite($1::DOUBLE)", one) for one in terms]
+    test = {"class": "CONJUNCTION", "type": "CONJUNCTION_AND", "children": [call("isinf", node), *finite]}
+    return evaluating_once(fill("CASE WHEN $1 THEN error('a float is out of range') ELSE $2 END", test, node), terms)
+
+
+def _terms(node: Node) -> list[Node]:
+    is_operator = function_name(node) in _OPERATORS and node.get("postgres_kind") in {"float", "real"}
+    return [term for one in arguments(node) for term in _terms(one)] if is_operator else [node]
 
 
 RULES: Rules = {

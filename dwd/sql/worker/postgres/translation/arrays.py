@@ -13,11 +13,11 @@ from dwd.sql.worker.syntax.expressions import call, constant, fill, literal_of
 from dwd.sql.worker.tables.constants import arguments, function_name
 
 
-def quantified(context: Context, node: Node) -> Node | None:
+def quantified(context: Context, node: Node) -> None:
     """Translates `x = ANY(array)` and its kin, which the parser writes as a subquery over unnest."""
     unnest = node["subquery"]["node"].get("select_list", [{}])[0]
     if "child" not in node or function_name(unnest) != "unnest" or "query_location" in unnest:
-        return None
+        return
     (given,) = arguments(unnest)
     value = context.value(given)
     texts = [one for one in value if isinstance(one, str | None)] if isinstance(value, tuple) else []
@@ -26,8 +26,21 @@ def quantified(context: Context, node: Node) -> Node | None:
         given = array(context, texts, element, given) if texts else typed(context, given, f"{element}[]")
         unnest["arguments"] = [{"expression": given}]
     elif value is None and not context.is_filter() and not _is_constructor(context, given):
-        return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", given, node)
-    return None
+        unnest["arguments"] = [{"expression": fill("coalesce($1, [NULL])", given)}]
+
+
+def constructor(context: Context, node: Node) -> None:
+    for element in node.get("children", ())[:1]:
+        require_one_dimension(context, element)
+
+
+def require_one_dimension(context: Context, element: Node) -> None:
+    """DuckDB has only lists of lists. They equal an array of several dimensions only as text or JSON."""
+    for parent in context.place.parents[-1:]:
+        if "json" in function_name(parent) or (parent["class"] == "CAST" and context.kind(parent) == "text"):
+            return
+    if context.kind(element) == "array":
+        raise unsupported("an array of several dimensions", "[[1], [2]] and list() make lists of lists, sent as JSON")
 
 
 def subscript(context: Context, node: Node) -> Node | None:
@@ -36,6 +49,8 @@ def subscript(context: Context, node: Node) -> Node | None:
     plain = [one["class"] == "CONSTANT" or function_name(one) == "list_value" for one in bounds]
     is_negative = any(int(literal_of(one, "INTEGER") or 0) < 0 for one in bounds)
     if (all(plain) and not is_negative) or bounds[2:] or value["class"] == "FUNCTION" or context.kind(value) != "array":
+        return None
+    if function_name(context.scopes.definition(value)) in {"split", "string_split", "str_split", "list"}:
         return None
     if is_negative:
         raise unsupported("a negative subscript", "list_extract(a, -1) and list_slice(a, -2, -1) count from the end")

@@ -42,6 +42,10 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
     word, spelling = context.first_word(target), context.spelling(target)
     modifier = int(found[1]) if (found := _MODIFIER.search(spelling)) else None
     name = target["type_name"].lower()
+    if spelling == '"char"':
+        if context.place.clause == "select_list" and not context.place.parents and not context.reads_catalogue:
+            raise unsupported('a column of the type "char"', "cast it to text")
+        return _to_text(context, child, 1, is_padded=False)
     if name in {"varchar", "text", "bpchar"}:
         is_padded = bool(_PADDED.match(spelling))
         return _to_text(context, child, modifier or int(is_padded and name != "bpchar"), is_padded=is_padded)

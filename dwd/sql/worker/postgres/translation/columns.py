@@ -7,10 +7,11 @@ from collections import Counter
 from dwd.sql.guard.checked import Node
 from dwd.sql.guard.tokens import Kind, fold, tokens
 from dwd.sql.guard.tree import nodes
-from dwd.sql.worker.postgres.translation.context import Context
+from dwd.sql.worker.postgres.translation.arithmetic import without_overflow
+from dwd.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.sql.worker.postgres.translation.literals import typed
-from dwd.sql.worker.postgres.translation.text_forms import output
-from dwd.sql.worker.syntax.expressions import constant, fill, operands, select
+from dwd.sql.worker.postgres.translation.text_forms import is_whole_row, output
+from dwd.sql.worker.syntax.expressions import constant, fill, literal_of, operands, select
 from dwd.sql.worker.syntax.scopes import first_select, name_of
 from dwd.sql.worker.tables.constants import arguments, function_name
 
@@ -56,6 +57,7 @@ class ColumnNames:
                 column = {"class": "COLUMN_REF", "type": "COLUMN_REF", "scope": query["scope"]}
                 items[:] = [column | {"column_names": [f"col{at}"], "alias": f"column{at + 1}"} for at in numbers]
         names = [self._folded(one.get("alias") or self._name(one)[0]) for one in items]
+        query["postgres_names"] = ["" if _has_star(one) else name for one, name in zip(items, names, strict=True)]
         counts, aliases = Counter(names), {fold(one.get("alias", "")) for one in items}
         has_star = any(one["class"] == "STAR" for one in items)
         for item, name in zip(items, names, strict=True):
@@ -139,16 +141,22 @@ def set_operation(context: Context, node: Node) -> None:
 
 
 def format_result(context: Context) -> None:
-    """Pads char(n), and writes a row as text."""
+    """Pads char(n), writes a row as text, and checks floats for overflow."""
     query = context.tree
     orders = [order["expression"] for node in query.get("modifiers", ()) for order in node.get("orders", ())]
     for at, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
             query["select_list"][at] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
-        elif function_name(item) == "row" and all(name_of(one) not in {"", name_of(item)} for one in orders):
+        elif function_name(item) == "row" or is_whole_row(context, item):
+            if any(name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in orders):
+                raise unsupported("sorting by a column that is a row", "sort by its fields")
             query["select_list"][at] = output(context, bare) | name
+        elif not query.get("group_expressions") and not _has_star(item) and item.get("is_operator"):
+            query["select_list"][at] = without_overflow(context, bare) | name
 
 
 def _has_star(node: Node) -> bool:
+    if function_name(node) == "count" and all(one.get("relation_name") for one in arguments(node)):
+        return any(one.get("columns") for one in arguments(node))
     return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(_has_star, operands(node)))

@@ -43,7 +43,8 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
         return None
 
     def test(kind: str, one: Node, other: Node) -> Node:
-        node = {"class": "COMPARISON", "type": kind, "left": dict(one), "right": dict(other)}
+        one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
+        node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
         coerce_operands(context, node)
         return node
 

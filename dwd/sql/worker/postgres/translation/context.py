@@ -41,11 +41,13 @@ class Context(TypedTree):
         super().__init__(connection=connection, checked=checked)
         self._source = checked.text.encode()
         self._parameters = max((int(name) for name in checked.parameters if name.isdecimal()), default=0)
-        self._names = checked.parameters
+        self._names = (*checked.parameters, *checked.values)  # SHOW TABLES has a value of its own
         self._derived_names: dict[Value, str] = {}
         self.node: Node = {}
         """The node that is being translated."""
         self.place = Place()
+        self.reads_catalogue = bool(checked.relations)
+        self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
 
     def kind(self, node: Node) -> str:
         """Returns PostgreSQL's type in outline, such as "int", "float", "text", "date" or "array", or "" if unknown.
@@ -58,18 +60,16 @@ class Context(TypedTree):
             if name in INTEGERS or kind in {"float", "json"}:
                 origin = self.scopes.definition(node)
                 kind = origin.get("postgres_kind") or self._derived(origin, kind)
+                if united := self.scopes.united(node):
+                    kinds = {self.kind(one) for one in (origin, *united) if one["class"] != "STAR"}
+                    kind = next((one for one in ("float", "real", "numeric", "decimal") if one in kinds), kind)
                 kind = "float" if name == "DOUBLE" and kind not in {"numeric", "float"} else kind
             node["postgres_kind"] = kind
         return str(node["postgres_kind"])
 
     def _derived(self, node: Node, kind: str) -> str:
         name = node.get("function_name", "").lower()
-        if _KEEPS_KIND.fullmatch(name) or _STATISTICS.fullmatch(name):
-            given = arguments(node)
-        elif node["class"] == "CASE":
-            given = [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
-        else:
-            given = node["children"] if node["type"] == "OPERATOR_COALESCE" else []
+        given = arguments(node) if _KEEPS_KIND.fullmatch(name) or _STATISTICS.fullmatch(name) else branches(node)
         kinds = {self.kind(one) for one in given} - {"", "text"}
         if not kinds or not kinds <= {"int", "decimal", "numeric"}:
             return "float" if "float" in kinds else kind
@@ -80,8 +80,8 @@ class Context(TypedTree):
     def _is_int4(self, node: Node) -> bool:
         origin = self.scopes.definition(node)
         name = origin.get("function_name", "")
-        if name in {"+", "-", "*", "//", "%"}:
-            return all(self.kind(one) == "date" or self._is_int4(one) for one in arguments(origin))
+        if given := arguments(origin) if name != "sum" and _KEEPS_KIND.fullmatch(name) else branches(origin):
+            return all(self.kind(one) in {"date", ""} or self._is_int4(one) for one in given)
         return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
 
     def value(self, node: Node) -> Value:
@@ -143,6 +143,13 @@ class Context(TypedTree):
         """Returns whether NULL and false have the same effect where the current node stands."""
         in_condition = self.place.clause in {"where_clause", "condition", "having"}
         return in_condition and all(one["class"] == "CONJUNCTION" for one in self.place.parents)
+
+
+def branches(node: Node) -> list[Node]:
+    """Returns the expressions among which CASE or COALESCE chooses."""
+    if node["class"] == "CASE":
+        return [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
+    return node["children"] if node["type"] == "OPERATOR_COALESCE" else []
 
 
 def template(sql: LiteralString) -> Callable[..., Node]:

@@ -46,6 +46,8 @@ def literal(context: Context, node: Node) -> Node | None:
 def coerce_operands(context: Context, node: Node) -> None:
     """Reads the untyped operands of a node as the types that it would give them."""
     strings = [one for one in operands(node) if context.is_untyped(one) and _DIFFERS.search(str(context.value(one)))]
+    if strings and node["class"] == "COMPARISON" and all(context.kind(one) == "text" for one in operands(node)):
+        return
     for one, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
         if kind_of(target) in {"int", "decimal", "bytea", "array", "date", "timestamp", "timestamptz"}:
             new = typed(context, dict(one), target)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import LiteralString
 
 from dwd.sql.core.errors import Failure
@@ -11,7 +11,7 @@ from dwd.sql.guard.checked import Node
 from dwd.sql.postgres.core.types import type_of
 from dwd.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
 from dwd.sql.worker.postgres.translation.literals import typed
-from dwd.sql.worker.postgres.translation.text_forms import as_text, output
+from dwd.sql.worker.postgres.translation.text_forms import as_text, joined, output
 from dwd.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of
 from dwd.sql.worker.tables.constants import function_name
 
@@ -46,10 +46,12 @@ def _concat(context: Context, *given: Node) -> Node:
     return call(function_name(context.node), *texts, like=context.node)
 
 
-def _substring(_: Context, text: Node, *bounds: Node) -> Node | None:
+def _substring(context: Context, text: Node, *bounds: Node) -> Node | None:
     """DuckDB counts a negative start from the end, and a negative length backwards."""
     if all((literal_of(one, "INTEGER") or "").isdigit() for one in bounds):
         return None
+    if bounds[1:] and function_name(context.node) == "substring" and all(map(context.is_untyped, bounds)):
+        raise unsupported("substring() with a pattern and an escape", "cast positions to int, or call substr()")
     sql: LiteralString = """CASE WHEN $3 < 0 THEN error('the length of a substring is negative')
         WHEN $2 < 1 AND $3 >= 0 THEN left($1, greatest($2 + $3 - 1, 0)) ELSE substring($1, $2, $3) END"""
     numbers = (fill("$1::BIGINT", one) if "identifier" in one else one for one in bounds)
@@ -113,6 +115,10 @@ def _type_name(context: Context, value: Node) -> Node:
     return fill("if($1 IS NULL, $2, $2)", value, constant(name))  # the operand may be the query's only aggregate
 
 
+def _rejoined(pieces: LiteralString) -> Callable[[Context, Node], Node]:
+    return lambda _, text: joined(fill(pieces, text), constant(""))
+
+
 RULES: Rules = {
     "||(_, _)": _concatenation,
     "concat concat_ws(_, ...)": _concat,
@@ -127,10 +133,10 @@ RULES: Rules = {
     "rtrim(_)": template("rtrim($1, ' ')"),
     "lpad(_, _)": template("lpad($1, $2, ' ')"),
     "rpad(_, _)": template("rpad($1, $2, ' ')"),
-    "reverse(text)": template("array_to_string(list_reverse(regexp_extract_all($1, '(?s).')), '')"),
+    "reverse(text)": _rejoined("list_reverse(regexp_extract_all($1, '(?s).'))"),
     "upper(_)": template("replace(upper($1), 'ẞ', 'ß')"),
-    "initcap(_)": template(r"""array_to_string(list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
-        lambda "#word": upper("#word"[1]) || lower("#word"[2:])), '')"""),
+    "initcap(_)": _rejoined(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
+        lambda "#word": upper("#word"[1]) || lower("#word"[2:]))"""),
     "chr(_)": template("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
     "to_hex(int)": _to_hex,
     "quote_literal(_)": lambda context, value: fill(_QUOTED, as_text(context, value)),

@@ -38,7 +38,7 @@ def _part(context: Context, field: Node, value: Node) -> Node | None:
         return fill("microsecond($1) * 0.001" if is_extract else "microsecond($1) / 1e3", value)
     if name in {"epoch", "julian"}:
         return as_kind("numeric", context.node) if is_extract else None
-    return as_kind("decimal", context.node)
+    return as_kind("decimal" if is_extract else "float", context.node)
 
 
 def _truncated(context: Context, field: Node, value: Node, zone: Node | None = None) -> Node:

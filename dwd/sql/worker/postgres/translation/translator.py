@@ -6,26 +6,33 @@ Invariant: the value of a parameter, and all that is derived from it, stays a pa
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from itertools import zip_longest
 
 import duckdb
 
 from dwd.base.errors import DwError
-from dwd.sql.core.catalogue import Catalogue, View
-from dwd.sql.guard.checked import Checked, Node, Vocabulary
-from dwd.sql.guard.names import Names
-from dwd.sql.guard.tree import nodes, parse
-from dwd.sql.worker.postgres.functions import FUNCTIONS
-from dwd.sql.worker.postgres.translation import aggregates, arithmetic, arrays, documents, patterns, strings, times
+from dwd.sql.guard.checked import Checked, Node
+from dwd.sql.guard.tree import children, nodes
+from dwd.sql.worker.postgres.translation import (
+    aggregates,
+    arithmetic,
+    arrays,
+    documents,
+    json_building,
+    patterns,
+    strings,
+    times,
+)
 from dwd.sql.worker.postgres.translation.casts import translate_cast
 from dwd.sql.worker.postgres.translation.columns import ColumnNames, format_result, set_operation, table_function
 from dwd.sql.worker.postgres.translation.comparisons import comparison, null_test
 from dwd.sql.worker.postgres.translation.context import Context, Rules
 from dwd.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
-from dwd.sql.worker.syntax.expressions import constant, mapped, printed, unannotated
-from dwd.sql.worker.tables.constants import arguments
+from dwd.sql.worker.postgres.translation.stars import expand_stars
+from dwd.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
+from dwd.sql.worker.tables.constants import arguments, function_name
 
 Position = Callable[[int], int]
 _RULES: Rules = {
@@ -33,6 +40,7 @@ _RULES: Rules = {
     **arithmetic.RULES,
     **arrays.RULES,
     **documents.RULES,
+    **json_building.RULES,
     **patterns.RULES,
     **strings.RULES,
     **times.RULES,
@@ -57,11 +65,7 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
             raise
     format_result(context)
     text = printed(connection, context.tree)
-    tree = parse(text, lambda _: 0)
-    views = (*checked.views, *(View(name=read.name, pattern="", format="") for read in checked.reads))
-    macros = FUNCTIONS & {node.get("function_name", "").lower() for node in nodes(checked.tree)}
-    vocabulary = Vocabulary(relations=checked.relations, functions=macros, table_functions=macros)
-    names = Names(tree, Catalogue(tables=checked.tables, views=views), vocabulary, lambda _: 0)
+    tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
 
     def original(offset: int) -> int:
@@ -78,11 +82,19 @@ def _translate(context: Context, node: Node) -> None:
         context.node = unannotated(node)
         alias = context.node.pop("alias", "")
         if new := rule(context, context.node):
+            if "class" in new:
+                new = evaluating_once(new, _values(context.node)) | {"origin": node.get("query_location")}
             new = new | ({"alias": alias} if alias else {})
             node.clear()
             node.update(new)
     if node.get("class", "CAST") != "CAST" and (not new or node.get("is_operator")):
         coerce_operands(context, node)
+
+
+def _values(node: Node) -> list[Node]:
+    """Returns the operands, and the fields of those that are rows."""
+    given = list(operands(node))
+    return given + [field for one in given if function_name(one) == "row" for field in _values(one)]
 
 
 def _call(context: Context, node: Node) -> Node | None:
@@ -126,8 +138,18 @@ def _counterpart(offset: int, tree: Node, source: Node) -> int | None:
     found = [node for node in nodes(tree) if node.get("query_location") == offset]
     if not found:
         return None
-    twins = ([node for node in nodes(root) if label(node) == label(found[-1])] for root in (tree, source))
-    return next((other or {}).get("query_location") for one, other in zip_longest(*twins) if one is found[-1])
+    wanted = label(found[-1])
+    twins = (node for node in nodes(tree) if label(node) == wanted)
+    offsets = (at for node, at in _located(source, None) if label(node) == wanted)
+    return next(at for one, at in zip_longest(twins, offsets) if one is found[-1])
+
+
+def _located(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
+    """Yields each node with its offset. One that a rule has made has that of the expression that it replaces."""
+    offset = node.get("query_location") or node.get("origin") or around
+    yield node, offset
+    for _, child in children(node):
+        yield from _located(child, offset)
 
 
 _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
@@ -135,6 +157,8 @@ _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     "CAST": translate_cast,
     "OPERATOR_TRY": _try,
     "SUBQUERY": arrays.quantified,
+    "ARRAY_CONSTRUCTOR": arrays.constructor,
+    "SELECT_NODE": expand_stars,
     "EXPRESSION_LIST": coerce_values,
     "TABLE_FUNCTION": table_function,
     "SET_OPERATION_NODE": set_operation,
