@@ -22,7 +22,8 @@ from dwd.sql.worker.files.system import SCHEME, URL_PREFIX
 ORIGIN_FRAMES = 8
 _REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL)
 _INTERNALS = re.compile(
-    r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):).*", re.DOTALL | re.IGNORECASE
+    r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):|(?<=by zero) in expression ).*",
+    re.DOTALL | re.IGNORECASE,
 )
 """The rewritten query, stack traces, and advice on settings that a caller cannot change."""
 _BY_KIND = {

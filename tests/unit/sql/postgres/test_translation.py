@@ -137,3 +137,9 @@ def test_error_in_a_translated_call_has_its_position(sql: Sql) -> None:
     with pytest.raises(DwError) as caught:
         ask(sql, text)
     assert caught.value.fields["position"] == text.index("upper") + 1
+
+
+def test_division_by_zero_shows_no_translated_text(sql: Sql) -> None:
+    with pytest.raises(DwError) as caught:
+        ask(sql, "select i / 0 from t")
+    assert caught.value.message == "Division by zero"
