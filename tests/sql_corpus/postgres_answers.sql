@@ -273,6 +273,15 @@ regexp_replace(s, 'n+', '<\&>')
 regexp_replace(s, '\W', '', 'g')
 regexp_replace(E'a\nb', '^', '>', 'gn')
 regexp_replace('abc', 'a|ab', '')
+substring('pay 12.50' from '\d+|\d+\.\d+') -- refused
+regexp_replace('a.tar.gz', '(\.tar|\.tar\.gz|\.zip)', '') -- refused
+substring('pay 12.50' from '\d+\.\d+|\d+')
+regexp_replace(s || ' ', '^\s+|\s+$', '', 'g')
+regexp_match(s, '(?i)^(b.|m.)(.)')
+regexp_split_to_array('a, b;c', ', |;')
+regexp_replace(s, $1, '') -- with ["^.|.$"]
+select timestamptz '2024-07-01 12:00+00' at time zone z from (values ('CET')) v(z) -- refused
+select timestamptz '2024-07-01 12:00+00' at time zone z from (values ('Europe/Berlin'), ('UTC')) v(z) order by 1
 regexp_match(s, '(.)(n+)')
 regexp_match(s, 'o.')
 regexp_matches(s, '(o)(n)')

@@ -8,11 +8,12 @@ from typing import LiteralString
 from dwd.sql.guard.checked import Node
 from dwd.sql.guard.tree import nodes
 from dwd.sql.worker.postgres.translation.context import Context, Rules, unsupported
-from dwd.sql.worker.syntax.expressions import call, constant, fill
+from dwd.sql.worker.syntax.expressions import call, constant, evaluating_once, fill
 from dwd.sql.worker.tables.constants import function_name
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
 _IN_BRACKETS = re.compile(r"\\.|\[:\w+:\]", re.DOTALL)
+_MODES = re.compile(r"\A(?:\(\?\w+\))+")
 _WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?:\|\w++)++(?=\)|$)")
 _CLASSES = {r"\w": r"\pL\p{Nd}_", "[:alpha:]": r"\pL", "[:alnum:]": r"\pL\p{Nd}"}
 _CLASSES |= {"[:upper:]": r"\p{Lu}", "[:lower:]": r"\p{Ll}"}
@@ -22,6 +23,9 @@ _ONLY_ASCII: LiteralString = r"""CASE WHEN regexp_matches($2, '\\[bB]')
     OR regexp_matches($2, '\\[wWyY]|\[:') AND regexp_matches($1, '[^\PL[:ascii:]]')
     THEN error('the word boundaries or classes of this pattern work only for ASCII; list the letters in brackets')
     ELSE $1 END"""
+_LONGEST: LiteralString = """CASE WHEN $2 > $3
+    THEN error('several alternatives of a pattern match at one place; write the longer ones first') ELSE $1 END"""
+ALTERNATIVES_MAX = 32
 
 
 def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
@@ -69,6 +73,46 @@ def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None
     return subject, context.string(mode + "".join(_piece(one, by_line=by_line) for one in pieces), pattern), options
 
 
+def _extracting(context: Context, *given: Node) -> tuple[Node, Node, Node]:
+    """Is `_operands` where the extent of a match counts. It fails if another order of alternatives matches more."""
+    subject, pattern, flags = _operands(context, *given)
+    text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
+    count = _PIECE.findall(_WORDS.sub("", context.text(given[1]) or "")).count("|")
+    if not count or "l" in letters:
+        return subject, pattern, flags
+    if count > ALTERNATIVES_MAX:
+        raise unsupported(f"extracting by more than {ALTERNATIVES_MAX} alternatives", "use several patterns")
+    body = _MODES.sub("", text)
+    orders = dict.fromkeys(text.removesuffix(body) + _rotated(body, by) for by in range(count + 1))
+    options = context.string(letters, flags)
+    first, *others = (
+        call("regexp_extract_all", subject, context.string(one, pattern), constant(0), options) for one in orders
+    )
+    # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
+    checked = fill(_LONGEST, subject, call("greatest", *others), first) if others else subject
+    return evaluating_once(checked, [subject]), pattern, flags
+
+
+def _rotated(pattern: str, by: int) -> str:
+    """Rotates the alternatives of every group."""
+
+    def joined(alternatives: list[str]) -> str:
+        at = by % len(alternatives)
+        return "|".join(alternatives[at:] + alternatives[:at])
+
+    groups = [[""]]
+    for piece in _PIECE.findall(pattern):
+        if piece == "|":
+            groups[-1].append("")
+        elif piece == ")" and len(groups) > 1:
+            inner = joined(groups.pop())
+            groups[-1][-1] += inner + piece
+        else:
+            groups[-1][-1] += piece
+            groups += [[""]] if piece.startswith("(") else []
+    return "".join(map(joined, groups))
+
+
 def _piece(piece: str, *, by_line: bool) -> str:
     if not piece.startswith("["):
         return _ESCAPES.get(piece, piece)
@@ -87,7 +131,7 @@ def _groups(context: Context, pattern: Node) -> range:
 
 
 def _all_matches(context: Context, *given: Node) -> Node:
-    subject, pattern, flags = _operands(context, *given)
+    subject, pattern, flags = _extracting(context, *given)
     options = context.string((context.text(flags) or "").replace("g", ""), flags)
     groups = (call("regexp_extract_all", subject, pattern, constant(n), options) for n in _groups(context, given[1]))
     template: LiteralString = '[["#group"["#at"] FOR "#group" IN $1] FOR "#at" IN generate_series(1, len($1[1]))]'
@@ -110,17 +154,17 @@ def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, 
         escapes = {"&": r"\0", **{one: f"\\{one}" for one in "123456789\\"}}
         text = re.sub(r"(?s)\\(.?)", lambda one: escapes.get(one[1], "\\" + one[0]), text)
         replacement = context.string(text, replacement)
-    subject, pattern, options = _operands(context, subject, pattern, flags)
+    subject, pattern, options = _extracting(context, subject, pattern, flags)
     return call("regexp_replace", subject, pattern, replacement, options)
 
 
 def _substring(context: Context, subject: Node, pattern: Node) -> Node:
     group = _groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
-    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_operands(context, subject, pattern), constant(group))
+    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_extracting(context, subject, pattern), constant(group))
 
 
 def _split(context: Context, *given: Node) -> Node:
-    parts = call("regexp_split_to_array", *_operands(context, *given))
+    parts = call("regexp_split_to_array", *_extracting(context, *given))
     return call("unnest", parts) if function_name(context.node).endswith("table") else parts
 
 
@@ -130,7 +174,9 @@ RULES: Rules = {
     "regexp_matches(_, _, text?)": _matches,
     "regexp_match(_, _, text?)": lambda context, *given: fill("$1[1]", _all_matches(context, *given)),
     "regexp_like(_, _, text?)": lambda context, *given: call("regexp_matches", *_operands(context, *given)),
-    "regexp_count(_, _)": lambda context, *given: fill("len(regexp_extract_all($1, $2))", *_operands(context, *given)),
+    "regexp_count(_, _)": lambda context, *given: fill(
+        "len(regexp_extract_all($1, $2))", *_extracting(context, *given)
+    ),
     "regexp_replace(_, _, _, text?)": _replace,
     "regexp_substr(_, _)": _substring,
     "substring(_, text)": _substring,

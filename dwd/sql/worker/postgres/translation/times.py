@@ -14,6 +14,8 @@ from dwd.sql.worker.tables.constants import function_name
 _OFFSET = re.compile(r"(?:UTC|GMT)?([+-]?)(\d\d?)(?::(\d\d))?")
 _HOURS_EAST = {"WET": 0, "BST": 1, "CET": 1, "CEST": 2, "EET": 2, "EEST": 3, "MSK": 3, "JST": 9, "HST": -10}
 _HOURS_EAST |= {"EST": -5, "EDT": -4, "CST": -6, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7}
+_FULL_NAME: LiteralString = """CASE WHEN NOT regexp_matches($1, '(?i)/|^(UTC|GMT)$')
+    THEN error('a computed time zone needs a full name, such as Europe/Berlin') ELSE $1 END"""
 _NUMBERS = {"YYYY": "%Y", "IYYY": "%G", "YY": "%y", "MM": "%m", "DDD": "%j", "DD": "%d", "IW": "%V", "ID": "%u"}
 _NUMBERS |= {"HH24": "%H", "HH12": "%I", "HH": "%I", "MI": "%M", "SS": "%S", "MS": "%g", "US": "%f"}
 _CODES = _NUMBERS | {"MONTH": "%B", "MON": "%b", "DAY": "%A", "DY": "%a", "AM": "%p", "PM": "%p"}
@@ -70,6 +72,8 @@ def minutes_east(zone: str) -> int | None:
 
 def _in_zone(context: Context, zone: Node, value: Node) -> Node:
     value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else as_instant(context, value)
+    if context.text(zone) is None and context.kind(zone) == "text":
+        zone = fill(_FULL_NAME, zone)
     if (east := minutes_east(context.text(zone) or "")) is None:
         return call("timezone", zone, value)
     minutes = east if context.kind(value) == "timestamptz" else -east
