@@ -81,7 +81,7 @@ OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
     | {"delim": _DELIMITER, "sep": _DELIMITER, "decimal_separator": _Kind("'.' or ','", _one_of(".", ","))}
     | dict.fromkeys(("all_varchar", "header", "normalize_names", "null_padding", "strict_mode"), _FLAG)
-    | dict.fromkeys(("keep_empty_rows", "keep_totals"), _FLAG)
+    | dict.fromkeys(("keep_empty_rows", "keep_repeated_headers", "keep_totals"), _FLAG)
     | {"max_line_size": _NUMBER, "names": _TEXTS, "nullstr": _TEXTS, "skip": _COUNT, "types": _TYPES},
 }
 

@@ -48,7 +48,9 @@ class Head:
     prefix: bytes
     newline: bytes
     header_line: bytes
-    """It is set only if no row can be equal to it."""
+    """It is empty unless the header is one line of several columns."""
+    distinct: bool
+    """No row can be equal to the header, because some column is not text."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +83,9 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
     has_header = options["header"] if "header" in options else _has_header(rows, path, options)
     width = _width(rows, options, has_header=has_header)
     above = first.end if has_header else int(bool(sep))
-    repeatable = has_header and width > 1 and _is_evident_header(rows)
+    repeatable = has_header and width > 1
+    if repeatable and "header" not in options:
+        _refuse_second_header(rows, path, options)
     mark, table = dialect.delimiter.encode(), b"".join(lines[first.start : rows[-1].end])
     spaced = stated is None and width > 1 and table.count(mark) == table.count(mark + b" ")
     return Head(
@@ -92,6 +96,7 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
         prefix=b"".join(lines[:above]),
         newline=b"\r\n" if lines[first.end - 1].endswith(b"\r\n") else b"\n",
         header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
+        distinct=_is_evident_header(rows),
     )
 
 
@@ -195,6 +200,16 @@ def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
     for at in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
         if rows[at].start > rows[at - 1].end and _is_evident_header(rows[at:]):
             raise _unclear_start(path, rows[at].start)
+
+
+def _refuse_second_header(rows: Sequence[_Row], path: str, options: Options) -> None:
+    """A row of units below the names would count as a row, and turn the numbers into text."""
+    if len(rows) < 3 or rows[1].cells == rows[0].cells or options.keys() & {"all_varchar", "columns", "types"}:
+        return
+    if set(rows[1].cells).isdisjoint(filter(None, options.get("nullstr", ()))) and _is_evident_header(rows[1:]):
+        above = options.get("skip", 0) + rows[1].start
+        hint = f"skip => {above} makes it the header, and names renames the columns; header => true keeps it as a row"
+        raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may hold units or a second header", hint=hint)
 
 
 def _unclear_start(path: str, line: int) -> DwError:

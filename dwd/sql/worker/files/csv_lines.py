@@ -163,6 +163,15 @@ def refusing_totals(blocks: Iterable[bytes], dialect: Dialect, path: str) -> Ite
         raise Failure.INVALID_FILE.error(message, hint=hint)
 
 
+def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:
+    """Raises sql.invalid_file if the header's line occurs again, as it does where files were concatenated."""
+    for block in blocks:
+        if block.startswith(line) or b"\n" + line in block:
+            hint = "keep_repeated_headers => false leaves out such lines, and keep_repeated_headers => true keeps them"
+            raise Failure.INVALID_FILE.error(f"a line of {path} is equal to its header", hint=hint)
+        yield block
+
+
 def _totals(dialect: Dialect) -> str:
     """Returns the pattern of a row with a word such as Total, empty fields before it, and only numbers after it."""
     delimiter, quote = _literal(dialect.delimiter.encode()), _literal(dialect.quote.encode() or b'"')

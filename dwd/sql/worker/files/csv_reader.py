@@ -17,7 +17,7 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.worker.files.compression import CHUNK_BYTES
 from dwd.sql.worker.files.conversion import Conversion, all_readable, notations_for
 from dwd.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, examine
-from dwd.sql.worker.files.csv_lines import LINE_BYTES_MAX, Dialect, LineNormalizer, refusing_totals
+from dwd.sql.worker.files.csv_lines import LINE_BYTES_MAX, Dialect, LineNormalizer, refusing_header, refusing_totals
 from dwd.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.sql.worker.files.inference import Candidates, NumbersAsText, common_type
 from dwd.sql.worker.files.notations import BOOLEANS, DATES_WITH_NAMES, NUMBERS, temporal_notations
@@ -121,7 +121,7 @@ class _Group:
             key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
             for key in map(str.lower, self.names)
         }
-        ordered = (self.columns.keys() & source.usage.ordered) - self.declared.keys() if any_type else ()
+        ordered = filter(source.usage.orders, self.columns.keys() - self.declared.keys()) if any_type else ()
         self._ordered = {key: NumbersAsText((*numbers, *temporal)) for key in ordered}
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
@@ -218,15 +218,18 @@ class _Group:
         elif self._keeps_header:
             yield b"header" + self._newline
         blocks = self._blocks(file, head, chunks)
+        if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
+            blocks = refusing_header(blocks, head.header_line + self._newline, file.path)
         yield from (
             blocks if "keep_totals" in self._options else refusing_totals(blocks, self._layout.dialect, file.path)
         )
 
     def _blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        keep = self._options.get("keep_repeated_headers", not head.distinct)
         normalizer = _normalizer(
             self._layout.dialect,
             self._newline,
-            header=head.header_line if len(head.header_line) <= REPEATED_HEADER_BYTES_MAX else b"",
+            header=head.header_line if not keep and len(head.header_line) <= REPEATED_HEADER_BYTES_MAX else b"",
             keep_empty=self._layout.width == 1 or self._options.get("keep_empty_rows", False),
             keep_totals=self._options.get("keep_totals", True),
         )

@@ -9,7 +9,7 @@ from dataclasses import replace
 from duckdb import DuckDBPyConnection
 
 from dwd.sql.core.errors import Failure
-from dwd.sql.worker.files.notations import ANY_FRACTION, EXACT_DIGITS, MISSING, Notation
+from dwd.sql.worker.files.notations import ANY_FRACTION, EXACT_DIGITS, MISSING, WITH_UNITS, Notation
 
 _ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
 _NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
@@ -85,7 +85,7 @@ class NumbersAsText:
     """Recognizes a column that stays text although it holds numbers or dates. It would sort 9 after 10."""
 
     def __init__(self, notations: Iterable[Notation]) -> None:
-        self._others = Candidates((*notations, ANY_FRACTION))
+        self._others = Candidates((*notations, ANY_FRACTION, WITH_UNITS))
         self._missing: set[str] = set()
 
     def see(self, texts: set[str], connection: DuckDBPyConnection) -> None:
@@ -101,6 +101,8 @@ class NumbersAsText:
             hint = f"nullstr => [{listed}] reads it as NULL"
         elif best is ANY_FRACTION:
             what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
+        elif best is WITH_UNITS:
+            what, hint = "numbers with a currency or percent sign", "remove it, as in replace(price, '$', '')::DOUBLE"
         else:
             return
         message = f"the column {name!r} of {path} is text, because it has {what}"

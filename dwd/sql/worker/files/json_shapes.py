@@ -158,7 +158,7 @@ class Shape:
     def _unconverted(self, value: Expression) -> Expression:
         """JSON values sort as text, so numbers among strings may not be sorted."""
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
-        if is_mixed and self._name.lower() in self._source.usage.ordered:
+        if is_mixed and self._source.usage.orders(self._name):
             hint = "TRY_CAST to DOUBLE makes such a string NULL, and the option columns sets the type"
             failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
             return choose(call("prefix", value, '"'), failure, value)

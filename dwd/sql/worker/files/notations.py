@@ -233,6 +233,9 @@ NUMBERS = (
 )
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
 """No column gets this notation, because it would drop digits and plus signs."""
+_UNIT, _DIGITS = r"(?:[$%\x{a3}\x{a5}\x{20ac}\x{20b9}]|USD|EUR|GBP|CHF)", r"\d[\d.,' \x{a0}\x{202f}]*"
+WITH_UNITS = Notation(type="VARCHAR", pattern=rf"[-(]?(?:{_UNIT} ?-?{_DIGITS}|{_DIGITS}{_UNIT})\)?")
+"""Amounts and percentages stay text, because a number would lose the unit."""
 UUID = Notation(type="UUID", pattern="[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _ISO = (
     Notation(type="TIME", pattern=_TIME),

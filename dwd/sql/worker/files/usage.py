@@ -11,6 +11,7 @@ from dwd.sql.guard.tree import nodes, parse
 
 _BY_MAGNITUDE = re.compile(r"sum|avg|mean|min|max|median|quantile\w*|greatest|least|round|abs|[-+*/]")
 _BY_SECOND_ARGUMENT = re.compile(r"arg_?(min|max)\w*|(min|max)_by")
+_ALL = "*"
 _INEQUALITIES = ("COMPARE_LESS", "COMPARE_GREATER", "COMPARE_BETWEEN")
 
 
@@ -44,9 +45,12 @@ class Usage:
         clauses = (node[key] for node in self._nodes for key in ("where_clause", "condition", "having") if key in node)
         return frozenset(name for clause in clauses for node in nodes(clause) for name in _names(node))
 
+    def orders(self, column: str) -> bool:
+        """Tells whether it sorts the column, compares it by size or calculates with it, without a cast."""
+        return not self._ordered_names.isdisjoint((column.lower(), _ALL))
+
     @cached_property
-    def ordered(self) -> frozenset[str]:
-        """The columns that it sorts, compares by size or calculates with, without a cast."""
+    def _ordered_names(self) -> frozenset[str]:
         names = {name for node in self._nodes for one in _ordered(node) for name in _column(one)}
         for node in self._nodes:
             alias, value = (node["key"], node.get("value")) if "key" in node else (node.get("alias"), node)
@@ -76,6 +80,8 @@ def _path(node: Node) -> list[str]:
 
 
 def _column(node: Node) -> list[str]:
+    if node.get("class") == "STAR":
+        return [_ALL]
     return [name.lower() for name in node.get("column_names", ())[-1:]]
 
 
@@ -88,6 +94,7 @@ def _ordered(node: Node) -> Iterator[Node]:
     elif node.get("class") in {"COMPARISON", "BETWEEN"} and node["type"].startswith(_INEQUALITIES):
         yield from (node[side] for side in ("left", "right", "input") if side in node)
     for key in (one["expression"] for owner in (node, *node.get("modifiers", ())) for one in owner.get("orders", ())):
-        yield key
+        if key["class"] != "STAR":  # ORDER BY ALL
+            yield key
         position = key.get("literal", {}).get("text")
         yield from (one for at, one in enumerate(selected, 1) if str(at) == position or key["class"] == "STAR")

@@ -89,6 +89,9 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
         (b"a,b;c\nd,e;f\n", "separated", "delim => ';'", ("d,e", "f")),
         (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
         (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
+        (b"city,area\n,km2\nBonn,141\n", "line 2", "skip => 1", ("Bonn", 141)),
+        (b"a,b\r\nx,y\r\na,b", "equal to its header", "keep_repeated_headers => false", ("x", "y")),
+        (b"a,b\na,b\n", "equal to its header", "keep_repeated_headers => true", ("a", "b")),
         (b"x,n/a\ny,2\n", "line 1", "header => false", ("y", "2")),
         (b"Report\n\nprice\n4\n", "line 3", "skip => 2", (4,)),
     ],
@@ -220,3 +223,11 @@ def test_numbers_are_not_sorted_as_text_when_the_sample_has_none() -> None:
     files = InProcess({"b/t.csv": b"a,b\n" + (b"x" * 1000 + b",\n") * 600 + b"y,9\nz,10"})
     with pytest.raises(DwError, match="empty in the sampled rows"):
         files.run("SELECT max(b) FROM read('b/*', sample_size => 1)")
+
+
+def test_amounts_with_a_currency_are_not_compared_as_text() -> None:
+    files = InProcess({"b/t.csv": b"id,price\n1,$9\n2,$10.50\n"})
+    for text in ("SELECT max(price) FROM read('b/*')", "SELECT max(COLUMNS(*)) FROM read('b/*')"):
+        with pytest.raises(DwError, match="currency"):
+            files.run(text)
+    assert files.run("SELECT replace(price, '$', '')::DOUBLE FROM read('b/*') ORDER BY ALL") == [(9,), (10.5,)]
