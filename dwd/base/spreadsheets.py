@@ -12,7 +12,7 @@ _UNSIGNED = r"(?:(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:[eE][-+]?[0-9]++)?%?|inf|
 _BLANKS = r"\s\x00-\x1f\ufeff"
 _NUMBER = re.compile(rf"[-+]{_UNSIGNED}|-")
 _FORMULA = re.compile(rf"[{_BLANKS}]*+[{_SIGNS}]")
-_IN_QUOTES = r'(?:[^"]++|"")*+'
+_IN_QUOTES = r'(?>[^"]++|"")*+'
 _HARMLESS = rf'[^"{_BLANKS}{_SIGNS},;][^,\r\n;\t]*+|"(?![{_BLANKS}{_SIGNS}]){_IN_QUOTES}"|{_NUMBER.pattern}|'
 _FIELDS = re.compile(rf'((?:(?:{_HARMLESS})[,\r\n]++){{0,256}})("({_IN_QUOTES})"|[^,\r\n]*+)')
 """Matches a run of harmless fields and one more field. Python looks only at that one, which keeps large output fast."""

@@ -14,7 +14,7 @@ from dwd.sql.worker.tables.constants import function_name
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
 _IN_BRACKETS = re.compile(r"\\.|\[:\w+:\]", re.DOTALL)
 _MODES = re.compile(r"\A(?:\(\?\w+\))+")
-_WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?:\|\w++)++(?=\)|$)")
+_WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?>\|\w++)++(?=\)|$)")
 _CLASSES = {r"\w": r"\pL\p{Nd}_", "[:alpha:]": r"\pL", "[:alnum:]": r"\pL\p{Nd}"}
 _CLASSES |= {"[:upper:]": r"\p{Lu}", "[:lower:]": r"\p{Ll}"}
 _ESCAPES = {r"\w": r"[\pL\p{Nd}_]", r"\W": r"[^\pL\p{Nd}_]", r"\y": r"\b", r"\Y": r"\B", r"\Z": r"\z"}
@@ -34,7 +34,7 @@ def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
     if not any(_may_give_backslash(context, one) for one in nodes(pattern)):
         return None
     test = call("ilike_escape" if "*" in name else "like_escape", subject, pattern, constant("\\"))
-    if name == "~~" and (start := re.match(r"(?s)(?:\\.|[^\\%_])++", text or "")):
+    if name == "~~" and (start := re.match(r"(?s)(?>\\.|[^\\%_])++", text or "")):
         prefix = context.string(re.sub(r"(?s)\\(.)", r"\1", start[0]), pattern)
         return fill("prefix($1, $3) AND like_escape($1, $2, '\\')", subject, pattern, prefix)
     return fill("NOT $1", test) if "!" in name else test
