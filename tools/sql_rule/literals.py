@@ -20,9 +20,11 @@ TRUSTED = frozenset(
 )
 """What these functions return may stand in SQL, whatever they are given."""
 FOREIGN = {
-    "dwd.sql.worker.answering": "compiled.text",  # the caller's own statement, which the guard has checked
-    "dwd.sql.worker.tables.constants": "printed",  # an expression of that statement, as DuckDB prints it
-    "dwd.sql.worker.syntax.inference": "probe",  # the same, checked again by the guard and only bound
+    "dwd.sql.worker.answering": {"compiled.text"},  # the caller's own statement, which the guard has checked
+    "dwd.sql.worker.tables.constants": {"printed"},  # an expression of that statement, as DuckDB prints it
+    "dwd.sql.worker.syntax.inference": {"probe"},  # the same, checked again by the guard and only bound
+    "dwd.sql.postgres.core.splitting": {"table", "columns"},  # parts of the caller's COPY, before the guard's check
+    "dwd.sql.worker.postgres.placeholders": {"uses"},  # the names of the caller's parameters, before that check
 }
 """SQL that is not ours, by the module that runs it. Nothing but literals may be added to it."""
 _REARRANGING = frozenset(
@@ -48,7 +50,7 @@ class Literals:
         """Returns a part of the expression that is not literal, or None."""
         if node in self._entered:  # `text += ...` depends on itself, which adds nothing
             return None
-        if scope.module in FOREIGN and ast.unparse(node) == FOREIGN[scope.module]:
+        if scope.module in FOREIGN and ast.unparse(node) in FOREIGN[scope.module]:
             return None
         self._entered.add(node)
         try:

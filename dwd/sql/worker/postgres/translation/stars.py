@@ -63,7 +63,9 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
 def _require_clear_order(query: Node, repeated: set[str]) -> None:
     for order in (one for modifier in query.get("modifiers", ()) for one in modifier.get("orders", ())):
         if (name := fold(".".join(order["expression"].get("column_names", ())))) in repeated:
-            raise Failure.INVALID_QUERY.error(f"ORDER BY {name:.80} is ambiguous", hint="give the columns other names")
+            raise Failure.INVALID_QUERY.error(
+                f"the sort key {name:.80} is ambiguous", hint="give the columns other names"
+            )
 
 
 def _of_star(context: Context, scope: Scope, item: Node) -> list[_Column]:
