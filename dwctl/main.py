@@ -19,6 +19,7 @@ from dwctl.cmdline.running import run
 from dwctl.commands import completion
 from dwctl.output import Output, print_exact, print_line
 from dwd.base.errors import DwError
+from dwd.base.escaping import accept_any_character
 from dwd.base.exits import Exit, exit_code
 from dwd.base.version import VERSION
 
@@ -137,6 +138,7 @@ def command_tree(first_word: str = "") -> typer.Typer:
 def main() -> None:
     """Entry point: run the command, print errors with what to do next, exit with the code of their kind."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
+    accept_any_character(sys.stdout)
     words, thresholds = sys.argv[1:], gc.get_threshold()
     gc.set_threshold(COLLECT_AFTER_OBJECTS)
     try:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import codecs
+import io
 import json
 import re
 import shlex
@@ -72,3 +74,11 @@ def shell_word(value: object) -> str:
 def _octal(character: str) -> str:
     errors = "surrogateescape" if "\udc80" <= character <= "\udcff" else "surrogatepass"
     return "".join(f"\\{byte:03o}" for byte in character.encode(errors=errors))
+
+
+def accept_any_character(stream: object) -> None:
+    """The locale C gets UTF-8, as Python gives it by default. Other encodings get an escape for what they lack."""
+    if isinstance(stream, io.TextIOWrapper) and (name := codecs.lookup(stream.encoding).name) != "utf-8":
+        stream.reconfigure(
+            encoding="utf-8" if name == "ascii" and not stream.isatty() else name, errors="backslashreplace"
+        )

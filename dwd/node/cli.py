@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.escaping import shell_word
+from dwd.base.escaping import accept_any_character, shell_word
 from dwd.base.exits import Exit, exit_code, report
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
@@ -308,6 +308,7 @@ def main(command: typer.Typer = app) -> None:
     # threads more: a frame that comes and an answer cost 240 us of processor then, 165 us so (docs/design).
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
+    accept_any_character(sys.stdout)
     try:
         with refusing_bad_values():
             command()

@@ -1,0 +1,17 @@
+"""No character crashes a program in a locale that lacks it."""
+
+import io
+
+import pytest
+
+from dwd.base.escaping import accept_any_character
+
+
+@pytest.mark.parametrize(
+    ("encoding", "written"), [("ascii", "é€".encode()), ("latin-1", b"\xe9\\u20ac"), ("utf-8", "é€".encode())]
+)
+def test_output_keeps_or_names_every_character(encoding, written):
+    stream = io.TextIOWrapper(io.BytesIO(), encoding=encoding, write_through=True)
+    accept_any_character(stream)
+    stream.write("é€")
+    assert stream.buffer.getvalue() == written
