@@ -86,8 +86,7 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
     repeatable = has_header and width > 1
     if repeatable and "header" not in options:
         _refuse_second_header(rows, path, options)
-    mark, table = dialect.delimiter.encode(), b"".join(lines[first.start : rows[-1].end])
-    spaced = stated is None and width > 1 and table.count(mark) == table.count(mark + b" ")
+    spaced = stated is None and width > 1 and _is_spaced(b"".join(lines[first.start : rows[-1].end]), dialect)
     return Head(
         layout=Layout(
             dialect=dialect, width=width, header=tuple(first.cells[:width]) if has_header else (), spaced=spaced
@@ -98,6 +97,14 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
         header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
         distinct=_is_evident_header(rows),
     )
+
+
+def _is_spaced(table: bytes, dialect: Dialect) -> bool:
+    """Tells whether a space follows each delimiter. Below the first line, quoted and empty fields may lack it."""
+    mark = dialect.delimiter.encode()
+    first, *others = re.sub(rb'"[^"]*"', b'"', table).splitlines()
+    starts = {field[:1] for line in others for field in line.split(mark)[1:]}
+    return 0 < first.count(mark) == first.count(mark + b" ") and starts <= {b" ", b'"', b""}
 
 
 def _rows(text: str, dialect: Dialect) -> list[_Row]:

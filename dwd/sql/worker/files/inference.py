@@ -102,7 +102,8 @@ class NumbersAsText:
         elif best is ANY_FRACTION:
             what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
         elif best is WITH_UNITS:
-            what, hint = "numbers with a currency or percent sign", "remove it, as in replace(price, '$', '')::DOUBLE"
+            what = "numbers with a currency, a percent sign or full-width digits"
+            hint = "replace those characters, as in replace(price, '$', '')::DOUBLE"
         else:
             return
         message = f"the column {name!r} of {path} is text, because it has {what}"

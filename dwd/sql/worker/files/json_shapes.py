@@ -15,7 +15,14 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.worker.files.conversion import Conversion
 from dwd.sql.worker.files.expressions import call, choose, expression, refusal
 from dwd.sql.worker.files.inference import Candidates, common_type
-from dwd.sql.worker.files.notations import BOOLEANS, LONG_DECIMAL, PLAIN_NUMBERS, Notation
+from dwd.sql.worker.files.notations import (
+    BOOLEANS,
+    DATES_WITH_NAMES,
+    LONG_DECIMAL,
+    PLAIN_NUMBERS,
+    Notation,
+    temporal_notations,
+)
 from dwd.sql.worker.files.source import COLUMNS_MAX, Source, unique_names
 
 DEPTH_MAX = 128
@@ -25,6 +32,10 @@ CHECKS_MAX = 128
 """The parts of one nested value that may have an expression of their own."""
 MAP_KEYS_MIN, MAP_SHARE_MAX = 200, 0.1
 """As in DuckDB, objects are maps if they have so many keys of one kind, or each has so few of all keys."""
+_UNSORTABLE_DATES = (
+    *DATES_WITH_NAMES,
+    *(one for one in temporal_notations({}, "/.") if "".join(one.formats).startswith(("%d", "%m")) and not one.doubt),
+)
 _SAMPLE_HINT = "sample_size => -1 takes the columns from all rows, and the option columns sets them"
 
 
@@ -48,6 +59,7 @@ class Shape:
         self._source, self._strings, self._name, self._depth = source, strings, name, depth
         self._kinds: set[type] = set()
         self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
+        self._dates = Candidates(_UNSORTABLE_DATES if source.usage.orders(name) else ())
         self.fields: dict[str, Shape] = {}
         self._element: Shape | None = None
         """The shape of the elements of a list, or of the values of a map."""
@@ -73,6 +85,7 @@ class Shape:
             self._elements().see(list(chain.from_iterable(values)))
         elif self._kinds == {str}:  # in JSON an empty string is a text, and no NULL
             self._texts.see((value if value.strip(" ") else "text" for value in values), self._source.query.connection)
+            self._dates.see(values, self._source.query.connection)
         elif self._kinds <= {Integer, Fraction}:
             self._numbers.see(values, self._source.query.connection)
 
@@ -88,6 +101,7 @@ class Shape:
         if self.is_struct:
             return self._each(call("list_value", self.entries(value)), self._struct, first=True)
         if self.kind not in {list, dict}:
+            self._refuse_dates_as_text()
             return self._scalar(value)
         element = self._elements()
         if self.kind is list:
@@ -163,6 +177,12 @@ class Shape:
             failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
             return choose(call("prefix", value, '"'), failure, value)
         return value
+
+    def _refuse_dates_as_text(self) -> None:
+        if not self._dates.empty and (date := self._dates.best()) and not self._texts.best():
+            message = f"the column {self._name!r} of {self._source.files[0].path} has dates that would sort as text"
+            hint = f"give their format, such as dateformat => '{date.formats[0].partition(' %H')[0]}'"
+            raise Failure.INVALID_FILE.error(message, hint=hint)
 
     def _checks(self) -> int:
         parts = [self._element] if self._element else self.fields.values()

@@ -233,8 +233,12 @@ NUMBERS = (
 )
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
 """No column gets this notation, because it would drop digits and plus signs."""
-_UNIT, _DIGITS = r"(?:[$%\x{a3}\x{a5}\x{20ac}\x{20b9}]|USD|EUR|GBP|CHF)", r"\d[\d.,' \x{a0}\x{202f}]*"
-WITH_UNITS = Notation(type="VARCHAR", pattern=rf"[-(]?(?:{_UNIT} ?-?{_DIGITS}|{_DIGITS}{_UNIT})\)?")
+_UNIT, _FULL_WIDTH = "(?:[$%£¥€₹]|USD|EUR|GBP|CHF)", "\uff0c-\uff0e\uff10-\uff19"
+WITH_UNITS = Notation(
+    type="VARCHAR",
+    pattern=rf"[-(]?(?:{_UNIT} ?-?)?[\d{_FULL_WIDTH}][\d.,{_SPACES}{_FULL_WIDTH}]*{_UNIT}?\)?",
+    evidence=f"{_UNIT}|[{_FULL_WIDTH}]",
+)
 """Amounts and percentages stay text, because a number would lose the unit."""
 UUID = Notation(type="UUID", pattern="[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _ISO = (

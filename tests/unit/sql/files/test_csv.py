@@ -25,6 +25,7 @@ SAVED = {
     "german": "city;price\nKöln €;1.234,50\nLyon;7".encode(),
     "thousands": CLEAN.replace("1234.5", '"1,234.5"').encode(),
     "spaced": "price, city\n1234.5, Köln €\n7, Lyon".encode(),
+    "spaced but for quotes": 'price, city\n1234.5, Köln €\n7,"Lyon"'.encode(),
     "sep": ("sep=:\n" + CLEAN.replace(",", ":")).encode(),
     "title": ("Prices\n\n" + CLEAN).encode(),
     "padded title": ("Prices,\n,\n" + CLEAN).encode(),
@@ -231,3 +232,18 @@ def test_amounts_with_a_currency_are_not_compared_as_text() -> None:
         with pytest.raises(DwError, match="currency"):
             files.run(text)
     assert files.run("SELECT replace(price, '$', '')::DOUBLE FROM read('b/*') ORDER BY ALL") == [(9,), (10.5,)]
+
+
+@pytest.mark.parametrize(
+    ("key", "data", "said"),
+    [
+        ("b/t.csv", "id,a\n1,10\n2,\uff19\n", "full-width"),
+        ("b/t.csv", "id,a\n1,10\n2,9 €\n", "currency"),
+        ("b/t.jsonl", '{"a": "31.01.2024"}\n{"a": "01.02.2024"}', "dates"),
+    ],
+)
+def test_text_that_would_sort_wrongly_can_be_read_but_not_sorted(key: str, data: str, said: str) -> None:
+    files = InProcess({key: data.encode()})
+    assert len(files.run("FROM read('b/*')")) == 2
+    with pytest.raises(DwError, match=said):
+        files.run("SELECT max(a) FROM read('b/*')")
