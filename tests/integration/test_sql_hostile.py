@@ -190,9 +190,7 @@ from json_execute_serialized_sql(json_serialize_sql('from read_text(''/etc/passw
 from glob('/*')
 from glob('dwd://victim/*')
 from read_csv('dwd://victim/secret.csv')
-from 'dwd://victim/secret.csv'
 from read_csv('http://127.0.0.1:9/a.csv')
-from 's3://victim/secret.csv'
 from read('/etc/passwd', format => 'csv')
 from read('file:///etc/passwd', format => 'csv')
 from read('mallory/../../../etc/passwd', format => 'csv')
@@ -213,6 +211,13 @@ def test_no_statement_leaves_the_engine(target: Target, door: Door, tmp_path: Pa
     assert {text: one for text, one in found.items() if "root:" in str(one) or one.state in {"XX000", LOST}} == {}
     assert list(tmp_path.iterdir()) == []
     assert target.s3("mallory", "GET", "/mallory/written.csv").status == 404
+
+
+def test_a_url_is_read_with_the_rights_of_the_caller(target: Target) -> None:
+    for text in ("from 'dwd://victim/secret.csv'", "describe 's3://victim/secret.csv'", "from 's3://victim/*.csv'"):
+        found = {name: ask(door, text) for name, door in doors_of(target).items()}
+        assert not isinstance(found.pop("grpc"), Refused), "an admin may read it"
+        assert {state_of(one) for one in found.values()} == {"42501"}
 
 
 # -- Bombs ------------------------------------------------------------------------------------------------------------
