@@ -73,11 +73,11 @@ def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None
     return subject, context.string(mode + "".join(_piece(one, by_line=by_line) for one in pieces), pattern), options
 
 
-def _extracting(context: Context, *given: Node) -> tuple[Node, Node, Node]:
+def _extracting(context: Context, subject: Node, written: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
     """Is `_operands` where the extent of a match counts. It fails if another order of alternatives matches more."""
-    subject, pattern, flags = _operands(context, *given)
+    subject, pattern, flags = _operands(context, subject, written, flags)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
-    count = _PIECE.findall(_WORDS.sub("", context.text(given[1]) or "")).count("|")
+    count = _PIECE.findall(_WORDS.sub("", context.text(written) or "")).count("|")
     if not count or "l" in letters:
         return subject, pattern, flags
     if count > ALTERNATIVES_MAX:
