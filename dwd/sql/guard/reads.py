@@ -17,9 +17,16 @@ from dwd.sql.guard.tokens import Token, fold
 
 READS_MAX = 64
 PATTERNS_MAX = 1000
+URL_READ = "url#"
+"""How the name of a read begins that is written as a URL."""
 _BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
 """DuckDB's tree has no position for a table that follows one of these words, and it can have no alias."""
 _STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
+_TYPE_NAMES: Mapping[type, tuple[str, ...]] = {
+    str: ("text", "varchar"),
+    int: ("int", "integer", "bigint", "int4", "int8"),
+    bool: ("bool", "boolean"),
+}
 
 
 def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
@@ -82,7 +89,7 @@ def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int]
         places |= dict.fromkeys(written, (url, alias))
     reads = []
     for number, (token, (url, alias)) in enumerate(places.items(), 1):
-        read = Read(name=f"url#{number}", patterns=(url,), options={}, position=token.start + 1)
+        read = Read(name=f"{URL_READ}{number}", patterns=(url,), options={}, position=token.start + 1)
         reads.append((read, Edit(token.start, token.end, f" {identifier(read.name)} {alias}")))
     return reads
 
@@ -97,15 +104,31 @@ def _named(argument: Node) -> tuple[str, Node]:
     return fold(argument.get("name", "")), expression
 
 
+def _has_type(value: Value, kind: Node) -> bool:
+    """Tells whether a cast would change nothing. SQLAlchemy adds such casts to parameters."""
+    name, details = fold(kind.get("type_name", "")), kind.get("children", ())
+    if isinstance(value, tuple):
+        return name == "list" and len(details) == 1 and all(_has_type(one, details[0]) for one in value)
+    return not details and name in _TYPE_NAMES.get(type(value), ())
+
+
 def _constant(node: Node, values: Mapping[str, Value], position: int) -> Value:
     """Returns the value of a literal, a parameter, or a list or struct of those. A struct becomes pairs."""
     if node["class"] == "PARAMETER":
         return values[node["identifier"]]
+    if node["class"] == "CAST" and _has_type(value := _constant(node["child"], values, position), node["type_expr"]):
+        return value
+    if node["type"] == "ARRAY_CONSTRUCTOR":
+        return tuple(_constant(one, values, position) for one in node.get("children", ()))
     arguments = node.get("arguments", ())
     if node.get("function_name") == "list_value":
         return tuple(_constant(one["expression"], values, position) for one in arguments)
     if node.get("function_name") == "struct_pack":
         return tuple((one.get("name", ""), _constant(one["expression"], values, position)) for one in arguments)
+    return _literal(node, position)
+
+
+def _literal(node: Node, position: int) -> Value:
     text: str = node.get("literal", {}).get("text", "")
     match node.get("literal", {}).get("kind"):
         case "STRING":

@@ -47,6 +47,8 @@ class Compiled:
     """Lines that tell what is read of each system table. They stand before DuckDB's plan."""
     table_columns: tuple[str, ...] = ()
     """All columns of those tables, for the hint of an error."""
+    sampled: bool = False
+    """Files outside the sample may have further columns."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
@@ -89,7 +91,9 @@ def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
         if offset := _OFFSET.search(str(error)):
             failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
     if failure.code == Failure.NO_SUCH_COLUMN.code:
-        raise advised_of_columns(failure, query.statement.text, compiled.table_columns)
+        failure = advised_of_columns(failure, query.statement.text, compiled.table_columns)
+        if compiled.sampled:
+            failure.hint += " (if only some files have the column, union_by_name => true finds it)"
     raise failure
 
 

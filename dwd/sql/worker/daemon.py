@@ -46,6 +46,8 @@ class Daemon:
     """The worker's ends of its line and its lanes."""
 
     def __init__(self, line: socket.socket, lanes: Sequence[socket.socket]) -> None:
+        self.options_hint = ""
+        """Says where the options of this query's files go. It follows each hint that advises one."""
         self._line = line
         self._telling = threading.Lock()
         self._lanes: queue.SimpleQueue[socket.socket] = queue.SimpleQueue()
@@ -66,6 +68,8 @@ class Daemon:
     def fail(self, error: DwError, origin: str = "") -> NoReturn:
         """Ends the query with this error. DuckDB would turn an error that is raised in its callbacks into text."""
         message, hint, origin = (_short(text) for text in (error.message, error.hint, origin))
+        if self.options_hint and " => " in hint:
+            hint = _short(f"{hint}; {self.options_hint}")
         kind = type(error).__name__
         failed = Failed(kind=kind, code=error.code, message=message, hint=hint, fields=error.fields, origin=origin)
         self.tell(Kind.FAILED, to_json(failed))

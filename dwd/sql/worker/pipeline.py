@@ -14,7 +14,7 @@ from dwd.sql.worker.answering import Compiled, answer
 from dwd.sql.worker.coercion import with_exact_parameters
 from dwd.sql.worker.daemon import Daemon
 from dwd.sql.worker.failures import explained
-from dwd.sql.worker.files.binding import bind_files
+from dwd.sql.worker.files.binding import bind_files, options_hint
 from dwd.sql.worker.files.system import FoundFiles
 from dwd.sql.worker.numbers import require_exact
 from dwd.sql.worker.postgres.introspection import check_with_introspection
@@ -58,7 +58,8 @@ def compiled(query: Query) -> Compiled:
     else:
         checked = check(query.statement, query.catalogue)
         position = checked.position
-    bind_files(query, checked)
+    query.daemon.options_hint = options_hint(checked)
+    sampled = bind_files(query, checked)
     if types := inferred_types(query, checked):
         checked, position = with_types(checked, position, types)
     if query.statement.dialect is Dialect.POSTGRES:
@@ -74,5 +75,6 @@ def compiled(query: Query) -> Compiled:
         explain=checked.explain,
         position=position,
         scans=scans,
+        sampled=sampled,
         table_columns=tuple(column.name for table in checked.tables for column in table.columns),
     )

@@ -9,6 +9,7 @@ from dwd.sql.core.errors import Failure
 from dwd.sql.core.formats import Format, format_named, format_of
 from dwd.sql.core.read_options import checked_options
 from dwd.sql.guard.checked import Checked, Read
+from dwd.sql.guard.reads import URL_READ
 from dwd.sql.worker.files.csv_reader import bind_csv
 from dwd.sql.worker.files.json_reader import bind_json
 from dwd.sql.worker.files.parquet_reader import bind_parquet
@@ -20,8 +21,19 @@ _BINDERS = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_p
 _FORMAT_HINT = "match one kind of file, or say format => 'parquet', 'csv' or 'json'"
 
 
-def bind_files(query: Query, checked: Checked) -> None:
-    """Finds the files, and takes their columns from a sample. Raises sql.invalid_read, sql.invalid_file."""
+def options_hint(checked: Checked) -> str:
+    """Returns how to give an option to those sources of a statement that have no place for one."""
+    hints = ["a view gets options from `dwctl sql table create --replace --option`"] if checked.views else []
+    if any(read.name.startswith(URL_READ) for read in checked.reads):
+        hints.append("to give a URL options, write read('s3://bucket/key', option => value)")
+    return "; ".join(hints)
+
+
+def bind_files(query: Query, checked: Checked) -> bool:
+    """Finds the files, and takes their columns from a sample. Returns whether the sample may leave files out.
+
+    Raises sql.invalid_read, sql.invalid_file.
+    """
     named = [
         Read(name=one.name, patterns=(one.pattern,), options={"format": one.format, **dict(one.options)}, position=0)
         for one in checked.views
@@ -29,7 +41,7 @@ def bind_files(query: Query, checked: Checked) -> None:
     reads = [*checked.reads, *named]
     patterns = dict.fromkeys(pattern for read in reads for pattern in read.patterns)
     found = {pattern: query.daemon.find(pattern) for pattern in patterns}
-    usage = Usage(checked.text)
+    usage, sampled = Usage(checked.text), False
     for read in reads:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))
         form = _format(read, files)
@@ -44,6 +56,8 @@ def bind_files(query: Query, checked: Checked) -> None:
             usage=usage,
         )
         _BINDERS[form](source)
+        sampled |= len(source.sample(when_pruned=1)) < len(source.files)
+    return sampled
 
 
 def _refuse_tables(read: Read, files: Sequence[File]) -> None:

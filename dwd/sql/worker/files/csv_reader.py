@@ -121,7 +121,10 @@ class _Group:
             key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
             for key in map(str.lower, self.names)
         }
-        ordered = filter(source.usage.orders, self.columns.keys() - self.declared.keys()) if any_type else ()
+        self._sorted_positions = source.usage.sorted_positions(source.name)
+        inferred = self.columns.keys() - self.declared.keys() if any_type else set()
+        # The position of a column is known only when all files are sampled.
+        ordered = inferred if self._sorted_positions else filter(source.usage.orders, inferred)
         self._ordered = {key: NumbersAsText((*numbers, *temporal)) for key in ordered}
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
@@ -181,18 +184,21 @@ class _Group:
         }
         urls = [source.query.files.add(file, partial(self._content, file)) for file in self.files]
         scan = source.scan(number, "read_csv", urls, options)
-        conversions = [self._conversion(name, kind, fields.get(name.lower())) for name, kind in types.items()]
+        conversions = [
+            self._conversion(name, types[name], fields.get(name.lower()), at) for at, name in enumerate(types, 1)
+        ]
         if self._options.get("ignore_errors"):
             scan = scan.filter(all_readable(conversions))
         return source.projected(scan, {one.name: one for one in conversions})
 
-    def _conversion(self, name: str, kind: str, field: str | None) -> Conversion:
+    def _conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
         declared, candidates = self.declared.get(name.lower()), self.columns.get(name.lower(), Candidates(()))
         text = col(field) if field else expression(None).cast(VARCHAR)
         if self._layout.spaced:
             text = call("regexp_replace", text, "^ ", "")
             text = choose(call("list_contains", self._options.get("nullstr", [""]), text), None, text)
-        if kind == "VARCHAR" and (ordered := self._ordered.get(name.lower())):
+        is_ordered = position in self._sorted_positions or self._source.usage.orders(name)
+        if kind == "VARCHAR" and is_ordered and (ordered := self._ordered.get(name.lower())):
             ordered.refuse(self.first.path, name, self._options.get("nullstr", [""]))
             if candidates.empty:
                 hint = "sample_size => -1 takes the types from all rows, and the option types sets them"

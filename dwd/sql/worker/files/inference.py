@@ -103,7 +103,11 @@ class NumbersAsText:
             what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
         elif best is WITH_UNITS:
             what = "numbers with a currency, a percent sign or full-width digits"
-            hint = "replace those characters, as in replace(price, '$', '')::DOUBLE"
+            quoted = '"' + name.replace('"', '""') + '"'
+            hint = (
+                f"replace those characters: translate({quoted}, '$%,', '')::DOUBLE reads $1,200.50, "
+                f"and translate({quoted}, ',.€% ', '.')::DOUBLE reads 1.200,50 €"
+            )
         else:
             return
         message = f"the column {name!r} of {path} is text, because it has {what}"

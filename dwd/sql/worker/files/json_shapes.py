@@ -52,14 +52,18 @@ class Fraction(str):
 class Shape:
     """What the sample has at one place of the documents. `strings` are the notations that a string may have."""
 
-    def __init__(self, source: Source, strings: Sequence[Notation], name: str = "", depth: int = 0) -> None:
+    def __init__(
+        self, source: Source, strings: Sequence[Notation], name: str = "", depth: int = 0, position: int = 0
+    ) -> None:
+        """Only a column has a position, which is counted from 1."""
         if depth > DEPTH_MAX:
             hint = "read(..., columns => {'name': 'JSON'}) leaves a value unparsed"
             raise Failure.TOO_COMPLEX.error(f"the JSON exceeds the depth of {DEPTH_MAX}", hint=hint)
         self._source, self._strings, self._name, self._depth = source, strings, name, depth
         self._kinds: set[type] = set()
         self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
-        self._dates = Candidates(_UNSORTABLE_DATES if source.usage.orders(name) else ())
+        self._ordered = source.usage.orders(name) or position in source.usage.sorted_positions(source.name)
+        self._dates = Candidates(_UNSORTABLE_DATES if self._ordered else ())
         self.fields: dict[str, Shape] = {}
         self._element: Shape | None = None
         """The shape of the elements of a list, or of the values of a map."""
@@ -172,7 +176,7 @@ class Shape:
     def _unconverted(self, value: Expression) -> Expression:
         """JSON values sort as text, so numbers among strings may not be sorted."""
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
-        if is_mixed and self._source.usage.orders(self._name):
+        if is_mixed and self._ordered:
             hint = "TRY_CAST to DOUBLE makes such a string NULL, and the option columns sets the type"
             failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
             return choose(call("prefix", value, '"'), failure, value)
@@ -209,7 +213,8 @@ class Shape:
             for key, values in by_key.items():
                 if key not in self.fields:
                     name = f"{self._name}.{key}" if self._name else key
-                    self.fields[key] = Shape(self._source, self._strings, name, self._depth + 1)
+                    position = 0 if self._depth else len(self.fields) + 1
+                    self.fields[key] = Shape(self._source, self._strings, name, self._depth + 1, position)
                 self.fields[key].see(values)
 
     def _elements(self) -> Shape:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 
 from dwd.base.errors import DwError
 from dwd.base.sql_text import identifier
-from dwd.sql.core.errors import position
+from dwd.sql.core.errors import Failure, position
+from dwd.sql.core.statements import Value
 from dwd.sql.guard.check import check
-from dwd.sql.guard.checked import Checked, Vocabulary
+from dwd.sql.guard.checked import Checked, Read, Vocabulary
 from dwd.sql.guard.edits import edited, origin
+from dwd.sql.guard.reads import PATTERNS_MAX
+from dwd.sql.postgres.core.parameters import elements_of
 from dwd.sql.postgres.core.settings import DATABASE, SCHEMA
 from dwd.sql.worker.postgres.contents import Contents
 from dwd.sql.worker.postgres.functions import FUNCTIONS, define
@@ -56,4 +60,21 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         if len(path) > 1:
             connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
             connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
-    return checked, lambda offset: original(checked.position(offset))
+    reads = tuple(_with_lists(read, query.statement.parameters.values()) for read in checked.reads)
+    return replace(checked, reads=reads), lambda offset: original(checked.position(offset))
+
+
+def _with_lists(read: Read, parameters: Collection[Value]) -> Read:
+    """Drivers such as psycopg send a list of strings without a type, as the text `{a,b}`."""
+
+    def listed(value: Value) -> tuple[str, ...]:
+        with suppress(ValueError):
+            if isinstance(value, str) and value in parameters and None not in (found := elements_of(value)):
+                return tuple(map(str, found))
+        return ()
+
+    patterns = () if read.patterns[1:] else listed(read.patterns[0])
+    if len(patterns) > PATTERNS_MAX:
+        raise Failure.INVALID_READ.error(f"read() takes a list of at most {PATTERNS_MAX} patterns")
+    lists = {name: found for name in ("names", "nullstr") if (found := listed(read.options.get(name)))}
+    return replace(read, patterns=patterns or read.patterns, options={**read.options, **lists})

@@ -175,7 +175,7 @@ class TypedTree:
     def _columns_of(self, name: str) -> dict[str, str]:
         if name in self._files and name not in self._columns:
             view = self.connection.sql(f"FROM {identifier(name)}")
-            self._columns[name] = dict(zip(map(fold, view.columns), map(str, view.types), strict=True))
+            self._columns[name] = dict(zip(view.columns, map(str, view.types), strict=True))
         return self._columns.get(name, {})
 
     def _null(self, node: Node) -> Node:

@@ -86,8 +86,8 @@ def _of_source(context: Context, scope: Scope, source: Node) -> list[_Column]:
     has_aliases = source.get("column_name_alias") or named.get("aliases")
     names = _names(context, first_select(query)) if query and not has_aliases else own
     pairs = zip(names if len(names) == len(own) else own, own, strict=True)
-    repeated = {name for name, count in Counter(names).items() if count > 1}
-    return [_Column(name if name in repeated else one, (table, one) if table else (one,)) for name, one in pairs]
+    repeated = {name for name, count in Counter(map(fold, names)).items() if count > 1}
+    return [_Column(name if fold(name) in repeated else one, (table, one) if table else (one,)) for name, one in pairs]
 
 
 def _names(context: Context, query: Node) -> list[str]:
