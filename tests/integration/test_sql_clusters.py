@@ -36,7 +36,7 @@ def doors_of(cluster: Cluster) -> dict[str, Door]:
 
 def test_a_query_is_right_or_fails_when_nodes_with_its_fragments_die(make_cluster: MakeCluster) -> None:
     cluster = make_cluster(3, options=("--sql",))
-    cluster.dwctl("settings", "set", "sql.timeout=5m", "sql.user_slots=4").good()
+    cluster.dwctl("settings", "set", "sql.timeout=5m", "sql.user_slots=4", "sql.cache=0").good()
     s3, random = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"]), Random(0)
     s3.create_bucket(Bucket="lake")
     texts = [random.randbytes(1_000).hex() for _ in range(FILES * ROWS)]
