@@ -215,7 +215,7 @@ def _refuse_second_header(rows: Sequence[_Row], path: str, options: Options) -> 
         return
     if set(rows[1].cells).isdisjoint(filter(None, options.get("nullstr", ()))) and _is_evident_header(rows[1:]):
         above = options.get("skip", 0) + rows[1].start
-        hint = f"skip => {above} makes it the header, and names renames the columns; header => true keeps it as a row"
+        hint = f"if it is a row, set header => true; if not, skip => {above} makes it the header, which names renames"
         raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may hold units or a second header", hint=hint)
 
 

@@ -185,7 +185,7 @@ class Shape:
     def _refuse_dates_as_text(self) -> None:
         if not self._dates.empty and (date := self._dates.best()) and not self._texts.best():
             message = f"the column {self._name!r} of {self._source.files[0].path} has dates that would sort as text"
-            hint = f"give their format, such as dateformat => '{date.formats[0].partition(' %H')[0]}'"
+            hint = f"say whether day or month is first, as in dateformat => '{date.formats[0].partition(' %H')[0]}'"
             raise Failure.INVALID_FILE.error(message, hint=hint)
 
     def _checks(self) -> int:
