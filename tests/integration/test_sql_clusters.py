@@ -38,7 +38,7 @@ def test_a_query_is_right_or_fails_when_nodes_with_its_fragments_die(make_cluste
     cluster = make_cluster(3, options=("--sql",))
     cluster.dwctl("settings", "set", "sql.timeout=5m", "sql.user_slots=4", "sql.cache=0").good()
     s3, random = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"]), Random(0)
-    s3.create_bucket(Bucket="lake")
+    cluster.dwctl("bucket", "create", "lake", "--profile", "rs-2-1").good()  # so that no node holds a whole copy
     texts = [random.randbytes(1_000).hex() for _ in range(FILES * ROWS)]
     for part in range(FILES):
         table = pa.table({"text": texts[part * ROWS : (part + 1) * ROWS]})
