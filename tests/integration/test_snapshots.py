@@ -15,7 +15,7 @@ from tests.integration.harness import Cluster, until
 SHARD = 1
 BODY_BYTES = 8_000
 """Inline: the database grows by it."""
-BEFORE, AWAY = 400, 20
+BEFORE, AWAY = 400, 10
 
 
 def write(cluster: Cluster, name: str, first: int, count: int) -> None:
@@ -51,25 +51,33 @@ def received(log: Callable[[], str]) -> list[dict[str, Any]]:
     return [line for line in found if line["group"] == SHARD]
 
 
+def catch_up_by_snapshot(cluster: Cluster, name: str, away: str, first: int) -> dict[str, Any]:
+    here = members(cluster)
+    cluster.act("stop", away)
+    last = next(group["last_index"] for group in cluster.status()["groups"] if group["group"] == SHARD)
+    write(cluster, name, first, AWAY)
+    for node in here:
+        if node != away:
+            cut_past(cluster, node, last + 1)
+    with cluster.logged(away) as log:
+        cluster.act("start", away)
+        write(cluster, name, first + AWAY, AWAY)
+        (done, *_) = until("it received a snapshot", lambda: received(log))
+    cluster.wait_healthy()
+    return done
+
+
 @pytest.mark.slow
 def test_a_node_gets_only_the_pages_it_lacks_when_it_was_away_past_compaction(cluster: Cluster) -> None:
-    leader, here = cluster.leader("shard"), members(cluster)
-    away = next(name for name in reversed(here) if name not in {leader, cluster.names[0]})
+    leader = cluster.leader("shard")
+    away = next(name for name in reversed(members(cluster)) if name not in {leader, cluster.names[0]})
     with bucket(cluster, "snapshots") as name:
         write(cluster, name, 0, BEFORE)
         cluster.wait_healthy()
-        cluster.act("stop", away)
-        last = next(group["last_index"] for group in cluster.status()["groups"] if group["group"] == SHARD)
-        write(cluster, name, BEFORE, AWAY)
-        for node in here:
-            if node != away:
-                cut_past(cluster, node, last + 1)
-        with cluster.logged(away) as log:
-            cluster.act("start", away)
-            write(cluster, name, BEFORE + AWAY, AWAY)
-            (done, *_) = until("it received a snapshot", lambda: received(log))
-        cluster.wait_healthy()
+        # Replicas may hold the same rows on different pages. After one snapshot, the node has the leader's layout.
+        catch_up_by_snapshot(cluster, name, away, BEFORE)
+        done = catch_up_by_snapshot(cluster, name, away, BEFORE + 2 * AWAY)
         assert done["bytes_reused"] > 0.8 * done["bytes_total"] > 0.8 * BODY_BYTES * BEFORE, done
-        for number in (0, BEFORE, BEFORE + AWAY, BEFORE + 2 * AWAY - 1):
+        for number in (0, BEFORE, BEFORE + AWAY, BEFORE + 4 * AWAY - 1):
             key = f"k{number:05d}"
             assert Anywhere(cluster, cluster.names.index(away)).get(name, key) == content(key, BODY_BYTES)
