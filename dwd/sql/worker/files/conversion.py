@@ -38,7 +38,7 @@ class Conversion:
         return f"the column {self.name!r}"
 
     def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
-        """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it anew for each use."""
+        """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it again for each use."""
         if self.type == VARCHAR:
             return self.text
         why, hint = self._complaint()
