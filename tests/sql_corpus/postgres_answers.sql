@@ -273,6 +273,8 @@ regexp_replace(s, 'n+', '<\&>')
 regexp_replace(s, '\W', '', 'g')
 regexp_replace(E'a\nb', '^', '>', 'gn')
 regexp_replace('abc', 'a|ab', '')
+select regexp_replace('abc', p, '') from (values ('a|ab')) v(p) -- refused
+select regexp_replace('a|bc', p, '') from (values ('a\|'), ('b+'), (null)) v(p) order by 1
 substring('pay 12.50' from '\d+|\d+\.\d+') -- refused
 regexp_replace('a.tar.gz', '(\.tar|\.tar\.gz|\.zip)', '') -- refused
 substring('pay 12.50' from '\d+\.\d+|\d+')

@@ -25,6 +25,8 @@ _ONLY_ASCII: LiteralString = r"""CASE WHEN regexp_matches($2, '\\[bB]')
     ELSE $1 END"""
 _LONGEST: LiteralString = """CASE WHEN $2 > $3
     THEN error('several alternatives of a pattern match at one place; write the longer ones first') ELSE $1 END"""
+_NO_ALTERNATIVES: LiteralString = r"""CASE WHEN contains(regexp_replace($1, '\\.', '', 'g'), '|')
+    THEN error('a computed pattern cannot extract by alternatives; pass it as a constant or a parameter') ELSE $1 END"""
 ALTERNATIVES_MAX = 32
 
 
@@ -78,6 +80,8 @@ def _extracting(context: Context, subject: Node, written: Node, flags: Node | No
     subject, pattern, flags = _operands(context, subject, written, flags)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
     count = _PIECE.findall(_WORDS.sub("", context.text(written) or "")).count("|")
+    if not text and "l" not in letters and not context.is_null(written):
+        return subject, fill(_NO_ALTERNATIVES, pattern), flags
     if not count or "l" in letters:
         return subject, pattern, flags
     if count > ALTERNATIVES_MAX:
