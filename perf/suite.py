@@ -1,19 +1,23 @@
-"""Runs all benchmarks one after the other, for `make perf`. One that fails or misses an aim does not stop the rest."""
+"""Runs benchmarks one after the other, for `make perf`. One that fails or misses an aim does not stop the rest."""
 
 from __future__ import annotations
 
 import argparse
+import ast
 import os
 import subprocess
 import sys
 import time
+from itertools import groupby
 from pathlib import Path
 
+from perf.former_names import current_path
+
 ROOT = Path(__file__).resolve().parent.parent
+BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glob("perf/*/bench_*.py"))}
 QUICK = {
     "store": "--quick",
     "coding": "--blocks 24",
-    "at_rest": "",
     "nodes": "--seconds 3 --simulated 1 10 100",
     "consensus": "--quick",
     "rebuild": "--quick",
@@ -22,7 +26,6 @@ QUICK = {
     "workers": "--seconds 1.5",
     "fairness": "--seconds 5",
     "overload": "--seconds 3",
-    "turns": "",
     "slow_device": "--seconds 3 --rounds 1",
     "exchange": "--count 500",
     "snapshot": "--mib 128 --seconds 3",
@@ -32,23 +35,24 @@ QUICK = {
     "bulk": "--objects 30_000",
     "split": "--objects 50_000 --seconds 4",
     "migrations": "--objects 200_000",
-    "policies": "",
-    "topology": "",
     "groups": "--groups 50 100",
     "top": "--seconds 10",
-    "history": "--quick",
-    "alerts": "",
-    "seeing": "",
-    "trust": "--rounds 2 --seconds 1",
-    "monitor": "--seconds 2",
+    "metric_history": "--quick",
+    "compliance": "--rounds 2 --seconds 1",
+    "intrusion": "--seconds 2",
     "audit": "--records 200_000",
     "sql": "--mib 240 --rounds 2 --rows 200_000",
     "console": "--objects 50_000 --rounds 2 --seconds 10",
     "upgrade": "--nodes 3 --only second",
     "regions": "--quick",
     "backup": "--large 16 --small 3_000 --no-small-peers",
+    "abusive_clients": "--quick",
+    "cost": "--sizes 4096 --no-counts",
+    "scale": "--quick",
+    "self_test": "--objects 100_000",
+    "sql_tables": "--rows 100_000",
 }
-"""All benchmarks, in order, with the arguments of their short forms."""
+"""The arguments of the short forms. A benchmark without an entry runs with its defaults."""
 FULL = {
     "sql": "--rows 10_000_000",
     "audit": "--records 10_000_000",
@@ -57,29 +61,49 @@ FULL = {
 }
 
 
+def select(word: str) -> list[str]:
+    """Return the benchmarks that a subject, a name or a former name stands for."""
+    named = current_path(f"bench_{word}")
+    names = [name for name, path in BENCHMARKS.items() if path == named or path.parent.name == word]
+    if not names:
+        raise argparse.ArgumentTypeError(f"{word!r} is neither a subject nor a benchmark; `make perf-list` lists them")
+    return names
+
+
+def print_list(names: list[str]) -> None:
+    for subject, group in groupby(names, lambda name: BENCHMARKS[name].parent.name):
+        print(subject)
+        for name in group:
+            summary = (ast.get_docstring(ast.parse(BENCHMARKS[name].read_text())) or "").partition("\n")[0]
+            print(f"  {name:<17}{summary}")
+
+
 def run(name: str, *, quick: bool) -> str:
     """Run one benchmark; return how it failed, or nothing."""
-    command, environment = [f"perf.bench_{name}", *(QUICK if quick else FULL).get(name, "").split()], dict(os.environ)
-    if name == "turns":
-        timed = [str(path) for path in sorted(ROOT.glob("tests/**/test_*.py")) if "in_short_turns" in path.read_text()]
-        command, environment["TIMED_TURNS"] = ["pytest", *timed], "1"
-    status = subprocess.run([sys.executable, "-m", *command], cwd=ROOT, env=environment, check=False).returncode
+    module = f"perf.{BENCHMARKS[name].parent.name}.bench_{name}"
+    arguments = (QUICK if quick else FULL).get(name, "").split()
+    status = subprocess.run([sys.executable, "-m", module, *arguments], cwd=ROOT, check=False).returncode
     return f"failed or missed an aim (status {status})" if status else ""
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="run the short form of each")
-    parser.add_argument("--only", nargs="+", choices=QUICK, default=list(QUICK), help="run only these")
+    parser.add_argument("--only", nargs="+", type=select, metavar="NAME", help="only these subjects or benchmarks")
+    parser.add_argument("--list", action="store_true", help="list the benchmarks instead of running them")
     options = parser.parse_args()
+    names = list(dict.fromkeys(name for group in options.only or [BENCHMARKS] for name in group))
+    if options.list:
+        print_list(names)
+        return
     ended = []
-    for name in options.only:
+    for name in names:
         print(f"\n== {name}, load average {os.getloadavg()[0]:.2f}", flush=True)
         began = time.monotonic()
         failure = run(name, quick=options.quick)
         ended.append((name, time.monotonic() - began, failure))
     for name, seconds, failure in ended:
-        print(f"{name:<12}{seconds:5.0f} s  {failure}")
+        print(f"{name:<17}{seconds:5.0f} s  {failure}")
     sys.exit(1 if any(failure for *_, failure in ended) else 0)
 
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import uvloop
 from aiohttp import web
 
-from perf.cluster import Store
+from perf.harness.cluster import Store
 
 READ_LATER = "/stored-"
 """Only objects with such names stay in memory."""

@@ -24,12 +24,13 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
 from dwd.objects.core.packing import PackedBlock, Packer
 from dwd.placement.core.profiles import parse_profile
-from perf import bench_at_rest, bench_coding
-from perf.bench_coding import processor_rate
-from perf.cluster import WITHOUT_NUMBER, Cluster, Store
+from perf.blocks import bench_coding
+from perf.blocks.bench_coding import processor_rate
 from perf.gate import bare
-from perf.percentiles import percentiles_ms
-from perf.report import size_name
+from perf.harness.cluster import WITHOUT_NUMBER, Cluster, Store
+from perf.harness.percentiles import percentiles_ms
+from perf.harness.report import size_name
+from perf.objects import bench_at_rest
 
 Figures = Iterator[tuple[str, float]]
 CODED = ("rs-4-2", "rs-16-4")

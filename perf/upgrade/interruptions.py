@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from perf.percentiles import percentiles_ms
+from perf.harness.percentiles import percentiles_ms
 from perf.upgrade.traffic import Door, Request, Seen, Traffic
 
 WINDOW_SECONDS = 5

@@ -20,7 +20,7 @@ from dwctl.dev.layout import DevFolder
 from dwctl.session import as_document, cluster_status, connected
 from dwctl.upgrades.finding import upgrade_status
 from dwd.slo.core.objectives import RequestClass
-from perf.cluster import DWCTL, Cluster, dwctl
+from perf.harness.cluster import DWCTL, Cluster, dwctl
 from perf.upgrade import wheels
 from perf.upgrade.traffic import Traffic
 

@@ -22,8 +22,8 @@ import obstore
 from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
-from perf.federation import store_of
-from perf.stage import content
+from perf.demos.terminal import content
+from perf.harness.federation import store_of
 
 BACKOFF_SECONDS = (0.05, 0.2)
 """The waits before the second and the third attempt."""

@@ -7,6 +7,7 @@ A wheel is kept in dist/proof under the hash of all that went into it, so it is 
 
 from __future__ import annotations
 
+import argparse
 import hashlib
 import shutil
 import subprocess
@@ -127,5 +128,8 @@ def _run(*command: str, cwd: Path, stdin: bytes = b"") -> bytes:
 
 
 if __name__ == "__main__":
-    for asked in sys.argv[1:] or (*COMMITS, THIS, *PATCHED):
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("releases", nargs="*", help="build only these")
+    options = parser.parse_args()
+    for asked in options.releases or (*COMMITS, THIS, *PATCHED):
         print(wheel(asked).relative_to(ROOT))

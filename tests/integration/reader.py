@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from dwctl.dev.cluster import has_started
-from perf.shell import Shell
+from perf.harness.shell import Shell
 from tests.integration.harness import Daemon, until
 
 DOCS = Path(__file__).parents[2] / "docs"

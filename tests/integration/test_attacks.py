@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from perf.attack import GUESSER, HOME, PROBER, SPRAYED, THIEF, Attack, Key, require_loopback
+from perf.demos.attack_steps import GUESSER, HOME, PROBER, SPRAYED, THIEF, Attack, Key, require_loopback
 from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, until
 from tests.integration.owasp import send

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from perf.tour import seeing
-from perf.tour.record import Record
+from perf.demos.tours import monitoring
+from perf.demos.tours.record import Record
 
 
 @pytest.mark.campaign
 def test_pager_console_and_budget_follow_a_node_when_it_is_killed_and_returns(tmp_path: Path) -> None:
     with closing(Record(tmp_path)) as record:
-        seeing.take(record, tmp_path / "shots", calm_seconds=20)
+        monitoring.take(record, tmp_path / "shots", calm_seconds=20)
         assert "## The month's report" in record.page()

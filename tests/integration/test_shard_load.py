@@ -67,7 +67,7 @@ def test_leader_moves_its_replica_under_load_and_a_spare_node_gets_shards(tmp_pa
 @pytest.mark.campaign
 def test_rising_load_is_split_by_the_forecast_before_the_limit(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(1)
-    run("perf.hot_shard", env=cluster.env).good()
+    run("perf.demos.hot_shard", env=cluster.env).good()
     decision = cluster.dwctl("shard", "history").good().json["decisions"][-1]
     assert "the forecast reaches the limit" in decision["seen"]
     left, right = shards(cluster)

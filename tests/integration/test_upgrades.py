@@ -13,7 +13,7 @@ import pytest
 from obstore.exceptions import BaseError
 
 from dwd.base.units import format_duration
-from perf.federation import store_of
+from perf.harness.federation import store_of
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock

@@ -21,7 +21,7 @@ import pytest
 from botocore.config import Config
 
 from dwctl.dev.layout import free_ports
-from perf.ceph import Ceph
+from perf.peers.ceph import Ceph
 from tests.integration.harness import until
 
 PROGRAMS = Path(os.environ.get("DWD_S3_VENV", ".venv-s3")) / "bin"

@@ -14,7 +14,7 @@ from random import Random  # noqa: TID251 - seeded, in a test
 
 import pytest
 
-from perf import bench_coding, bench_nodes
+from perf.blocks import bench_coding, bench_nodes
 from perf.gate import __main__ as gate
 from perf.gate import machine
 from perf.gate.verdict import compared

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from perf.scale import failover, objects, table
-from perf.scale.__main__ import PARTS
-from perf.scale.fleet import Fleet
-from perf.scale.table import How, Row
+from perf.cluster.bench_scale import PARTS
+from perf.cluster.scale import failover, objects, table
+from perf.cluster.scale.fleet import Fleet
+from perf.cluster.scale.table import How, Row
 
 
 def test_every_part_gives_figures_within_its_aims_when_the_cluster_is_small(
@@ -17,7 +17,7 @@ def test_every_part_gives_figures_within_its_aims_when_the_cluster_is_small(
 ) -> None:
     monkeypatch.setattr(failover, "GROUPS", 50)
     monkeypatch.setattr(objects, "OBJECTS_A_NODE", 100)
-    monkeypatch.setattr("perf.scale.fleet.SHARDS_A_NODE", 2)
+    monkeypatch.setattr("perf.cluster.scale.fleet.SHARDS_A_NODE", 2)
     fleet = Fleet(tmp_path, 10)
     for title, measure in PARTS.values():
         untimed = {row: value for row, value in measure(fleet).items() if row.how is not How.TIMED}

@@ -18,7 +18,7 @@ from botocore.exceptions import ClientError
 from rich.console import Console
 
 from dwd.base.units import KIB, MIB
-from perf.demo import RETRY_SECONDS, Demo, Endpoints, dwctl, real_files, status_of
+from perf.demos.node_loss import RETRY_SECONDS, Demo, Endpoints, dwctl, real_files, status_of
 from tools.matrix.outcomes import Failed, run
 
 CLIENTS = 16

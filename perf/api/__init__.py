@@ -1,0 +1,1 @@
+"""Benchmarks of the S3 API and the console."""

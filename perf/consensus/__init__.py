@@ -1,1 +1,0 @@
-"""Three members of each system, a client process that loads them, and what both cost."""

@@ -1,0 +1,1 @@
+"""Demos on real daemons, which check what they show."""

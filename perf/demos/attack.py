@@ -1,0 +1,57 @@
+"""`make demo-attack`: an intruder guesses, sprays, probes and deletes, and a cluster of three nodes stops each step.
+
+Exits 0 only if every step is in the audit trail, is refused in the end, and leaves honest users working.
+"""
+
+from __future__ import annotations
+
+import argparse
+import signal
+import sys
+import tempfile
+from functools import partial
+from pathlib import Path
+
+from perf.demos.attack_steps import SPRAYED, Attack
+from perf.demos.terminal import console, show
+from perf.harness.cluster import Cluster, dwctl
+
+OBJECTS = 500
+
+
+def play(folder: Path) -> None:
+    run = partial(show, folder)
+    run("dev up --nodes 3 --dir target")
+    cluster = Cluster.existing(folder / "target")
+    attack = Attack(cluster.s3, partial(dwctl, cluster.folder), console.print)
+    console.rule("Two limits are lowered, because this cluster is small and a minute old")
+    run("settings set security.learning_time 0s")
+    run("settings set security.mass_delete.limit 100")
+    owner, key = attack.employ("ann")
+    staff = [attack.employ(f"staff{number}")[1] for number in range(SPRAYED)]
+    bucket = attack.fill(key, OBJECTS)
+    console.rule("Somebody guesses the secret of one key")
+    attack.guess(key)
+    console.rule(f"Somebody sprays secrets over {SPRAYED} keys")
+    attack.spray(staff, neighbour=key)
+    console.rule("Somebody probes which keys exist")
+    attack.probe(key)
+    console.rule("Somebody has a second key made for a user, and deletes with it")
+    attack.destroy(owner, key, bucket, OBJECTS)
+    console.rule("What the operator sees")
+    for command in ("security events", "security lockouts", "security status"):
+        run(command)
+
+
+def main() -> None:
+    argparse.ArgumentParser(description=__doc__).parse_args()
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    with tempfile.TemporaryDirectory(prefix="dwd-demo-") as scratch:
+        try:
+            play(Path(scratch))
+        finally:
+            dwctl(Path(scratch), "dev", "down", "--dir", f"{scratch}/target", check=False)
+
+
+if __name__ == "__main__":
+    main()

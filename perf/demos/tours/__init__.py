@@ -1,0 +1,1 @@
+"""Demos that write their commands and output to a page in docs/."""

@@ -1,0 +1,200 @@
+"""Kills a node under clients, follows that through pager, console and error budget, and writes a page with pictures.
+
+python -m perf.demos.tours.monitoring [--out docs/tour-seeing.md]
+
+Each chapter checks what its sentences claim, so the tour is a test too. It needs Chromium.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+import tempfile
+import time
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from perf.demos.tours.chapters import LAB
+from perf.demos.tours.clients import CALM_RATE, Visitors, write_files
+from perf.demos.tours.record import Record
+from perf.harness.cluster import Cluster, dwctl
+from tests.console.chromium import Window, chromium, picture, wait_live
+from tests.twins.vendors import Incident, PagerDuty
+
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "tour-seeing.md"
+OBJECTS = 3_000
+VICTIM = "n4"
+PAGED_SECONDS_MAX = 30.0
+CALM_SECONDS = 60.0
+"""How long the clients are watched before the kill. Nothing may page meanwhile."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stage:
+    """Where the tour looks. `pictures` is the directory beside the page that gets its screenshots."""
+
+    record: Record
+    pager: PagerDuty
+    window: Window
+    pictures: Path
+
+    def look(self, address: str, *, sees: str, name: str) -> None:
+        """Opens a page of the console, waits until it says `sees`, and adds its picture."""
+        tab = self.window.tab
+        tab.goto(address)
+        wait_live(tab)
+        expect(tab.locator("main")).to_contain_text(sees)
+        picture(tab, self.pictures / f"{name}.png")
+        self.record.quote(f"![The console at {address.partition('?')[0]}]({self.pictures.name}/{name}.png)")
+
+
+def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) -> None:
+    """Ends the program when something does not go as the page says."""
+    record.say("# A tour of seeing dwd")
+    record.say(
+        f"""`make tour-monitoring` wrote this page and took its pictures. It ran each command below, and copied what
+        that printed. Six daemons, their clients and a browser shared {len(os.sched_getaffinity(0))} cores, from a load
+        average of {os.getloadavg()[0]:.1f}."""
+    )
+    lab = record.folder / LAB
+    pictures.mkdir(exist_ok=True)
+    with ExitStack() as stack:
+        pager = stack.enter_context(PagerDuty())
+        stack.callback(dwctl, lab, "dev", "down", "--dir", str(lab), check=False)
+        _set_up(record, pager)
+        visitors = Visitors(Cluster.existing(lab).s3, OBJECTS)
+        stack.callback(visitors.stop)
+        window = Window(stack.enter_context(chromium()), record.ask("console")["url"])
+        stage = Stage(record=record, pager=pager, window=window, pictures=pictures)
+        _watch_the_calm(stage, calm_seconds)
+        minutes = _minutes_left(record)
+        _kill(stage)
+        _count_the_cost(stage, minutes)
+        _come_back(stage)
+        _report(stage, visitors)
+
+
+def _set_up(record: Record, pager: PagerDuty) -> None:
+    record.say("## A cluster, and somebody to call")
+    record.say("Objects have four data fragments and two of parity, one on each of six nodes.")
+    record.show(f"dwctl dev up --nodes 6 --zones 3 --profile rs-4-2 --dir {LAB}")
+    record.show("dwctl bucket create photos")
+    write_files(record.folder / "pictures", range(OBJECTS))
+    record.show("dwctl object cp -r pictures dwd://photos")
+    record.say(
+        """A local server plays PagerDuty: it checks the key and each event, and keeps incidents by their dedup key.
+        The real one needs neither `--endpoint` nor `--allow-network`."""
+    )
+    (record.folder / "routing-key").write_text(pager.key)
+    record.show(
+        "dwctl alert channels add pager pagerduty --secret-file routing-key \\\n"
+        f"    --endpoint {pager.endpoint} --allow-network 127.0.0.1"
+    )
+
+
+def _watch_the_calm(stage: Stage, seconds: float) -> None:
+    record, end = stage.record, time.monotonic() + seconds
+    record.say(
+        f"""S3 clients ask for {CALM_RATE:.0f} objects a second from here on, and check every byte. `dwctl console`
+        prints a link that signs a browser in."""
+    )
+    record.until("the calm is over", lambda: stage.pager.incidents or time.monotonic() > end)
+    if stage.pager.incidents:
+        sys.exit(f"a healthy cluster has paged: {stage.pager.incidents}")
+    record.show("dwctl slo status")
+    stage.look("/ui?span=15m", sees="Budget", name="calm")
+
+
+def _kill(stage: Stage) -> None:
+    record, began = stage.record, time.monotonic()
+    record.say("## A node is killed")
+    record.show(f"dwctl dev kill {VICTIM}")
+    record.until("the pager has the incident", lambda: _incidents(stage.pager), seconds=PAGED_SECONDS_MAX)
+    seconds, incident = time.monotonic() - began, _incidents(stage.pager)[0]
+    command = f"dwctl why node/{VICTIM}"
+    if seconds > PAGED_SECONDS_MAX or command not in str(incident.details):
+        sys.exit(f"after {seconds:.0f} s the pager has {incident}")
+    record.say(
+        f"""{seconds:.0f} s later the pager has a {incident.severity} incident: "{incident.summary}". It names the
+        command that helps."""
+    )
+    record.show(command)
+    record.show("dwctl alert list")
+    stage.look("/ui?span=15m", sees=f"Node {VICTIM} is down", name="overview")
+    record.say("Somebody takes it on. The pager hears of that, and calls nobody else.")
+    alert = next(one for one in record.ask("alert list")["alerts"] if one["rule"] == "NodeDown")
+    record.show(f"dwctl alert ack {alert['id']}")
+    record.until("the incident is acknowledged", lambda: incident.state == "acknowledged")
+
+
+def _count_the_cost(stage: Stage, minutes_before: float) -> None:
+    record = stage.record
+    record.say("## What it costs")
+    record.say("Every object is still served. The topology says what one more loss would do.")
+    stage.look("/ui/topology", sees=f"dwctl why node/{VICTIM}", name="topology")
+    expect(stage.window.tab.locator(".losses")).to_contain_text("One more node")
+    record.until("the budget has fallen", lambda: _minutes_left(record) < minutes_before - 0.5)
+    record.say(
+        f"""Each minute in which blocks survive less than they should is taken from the budget of exposure. It had
+        {minutes_before:.1f} minutes, and now has {_minutes_left(record):.1f}."""
+    )
+    record.show("dwctl slo explain exposure")
+    stage.look("/ui/slos", sees="exposure", name="slos")
+
+
+def _come_back(stage: Stage) -> None:
+    record = stage.record
+    record.say("## The node returns")
+    record.show(f"dwctl dev start {VICTIM}")
+    record.show("dwctl wait cluster=healthy heal=done")
+    record.until("all is resolved", lambda: all(one.state == "resolved" for one in stage.pager.incidents))
+    record.until("nothing fires", lambda: all(one["state"] == "pending" for one in record.ask("alert list")["alerts"]))
+    if len(_incidents(stage.pager)) != 1 or stage.pager.invalid:
+        sys.exit(f"the pager has {stage.pager.incidents}, and refused {stage.pager.invalid}")
+    record.say("The alerts resolve by themselves, and so do their incidents. The node had exactly one.")
+    record.show("dwctl alert history")
+    record.say("The nodes keep the history of their metrics, so no Prometheus is needed for a graph.")
+    record.show("dwctl metrics graph gateway.requests --since 5m --height 8")
+    stage.look("/ui/alerts", sees=f"Node {VICTIM} is down", name="alerts")
+
+
+def _report(stage: Stage, visitors: Visitors) -> None:
+    record, counts = stage.record, visitors.stop()
+    if counts["wrong"] or stage.window.complaints:
+        sys.exit(f"{counts['wrong']} reads were wrong, and the browser said {stage.window.complaints}")
+    record.say("## The month's report")
+    record.say(
+        f"""The clients read {counts["read"]:,} objects and wrote {counts["written"]:,}. They gave up on
+        {counts["failed"]:,} requests. The cluster stores and sends a report after each month. This one is of the month
+        so far."""
+    )
+    record.show("dwctl slo report --month this --out slo.pdf")
+    if not (record.folder / "slo.pdf").read_bytes().startswith(b"%PDF-"):
+        sys.exit("the report is no PDF")
+
+
+def _incidents(pager: PagerDuty) -> list[Incident]:
+    return [one for one in pager.incidents if f"Node {VICTIM} is down" in one.summary]
+
+
+def _minutes_left(record: Record) -> float:
+    standings = {one["objective"]["name"]: one for one in record.ask("slo status")["objectives"]}
+    return float(standings["exposure"]["minutes_left"])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--out", type=Path, default=PAGE, help="it is written after a good tour, its pictures at once")
+    page = parser.parse_args().out
+    with tempfile.TemporaryDirectory() as folder, closing(Record(Path(folder).resolve())) as record:
+        take(record, page.with_suffix(""))
+        page.write_text(record.page())
+    print(f"wrote {page}")
+
+
+if __name__ == "__main__":
+    main()

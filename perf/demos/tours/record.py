@@ -1,0 +1,98 @@
+"""The page that the tour writes: sentences, and commands with what they really printed."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import sys
+import textwrap
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from perf.harness.shell import Shell
+
+COLUMNS = 110
+PAGE_COLUMNS = 120
+COMMAND_SECONDS = 600.0
+POLL_SECONDS = 1.0
+_EVENT = r"^ \d\d:\d\d:\d\dZ +e\d+ .*"
+_MANY_EVENTS = re.compile(rf"((?:{_EVENT}\n){{5}})(?:{_EVENT}\n?)+", re.MULTILINE)
+_SECRET = re.compile(r"(secret key +)\S+")
+
+
+class Record:
+    """Its methods end the tour when something does not go as the page is about to say."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._shell = Shell(folder, {"XDG_CONFIG_HOME": str(folder / "home")}, columns=COLUMNS)
+        self._parts: list[str] = []
+        self._began = time.monotonic()
+
+    def close(self) -> None:
+        self._shell.close()
+
+    def say(self, text: str) -> None:
+        """Adds a heading or a paragraph."""
+        self._add(textwrap.fill(" ".join(text.split()), PAGE_COLUMNS, break_long_words=False, break_on_hyphens=False))
+
+    def quote(self, text: str) -> None:
+        self._add(text.strip())
+
+    def show(self, command: str, *, code: int = 0) -> str:
+        """Runs a command, and adds it with its output."""
+        text = _MANY_EVENTS.sub(r"\1 …", self._private(self.do(command, code=code)))
+        shown = f"$ {command}\n{_folded(text)}".rstrip()
+        sys.stderr.write(f"[{time.monotonic() - self._began:3.0f} s] {shown}\n")
+        if self._parts[-1].startswith("```console"):
+            self._parts[-1] = f"{self._parts[-1].removesuffix('```')}\n{shown}\n```"
+        else:
+            self._parts.append(f"```console\n{shown}\n```")
+        return text
+
+    def do(self, command: str, *, code: int = 0) -> str:
+        """Runs a command that the page leaves out."""
+        typed = self._shell.type(command, seconds=COMMAND_SECONDS)
+        if typed.code != code:
+            sys.exit(f"`{command}` ended with {typed.code}:\n{typed.text}")
+        return typed.text
+
+    def ask(self, words: str) -> Any:
+        return json.loads(self.do(f"dwctl {words} --json | cat"))
+
+    def until(self, what: str, holds: Callable[[], object], *, seconds: float = 180.0) -> None:
+        deadline = time.monotonic() + seconds
+        while not holds():
+            if time.monotonic() > deadline:
+                sys.exit(f"not within {seconds:.0f} s: {what}")
+            time.sleep(POLL_SECONDS)
+
+    def page(self) -> str:
+        page = "\n\n".join(self._parts) + "\n"
+        if self.folder.name in page or str(Path.home()) + "/" in page:
+            sys.exit("the page would name a path of this machine")
+        return page
+
+    def _add(self, text: str) -> None:
+        sys.stderr.write(f"\n{text}\n\n")
+        self._parts.append(text)
+
+    def _private(self, text: str) -> str:
+        """Takes out what tells of this machine, and the cluster's secret."""
+        text = text.replace(f"{self.folder}/", "").replace(sys.executable, "python")
+        text = re.sub(rf"\b{re.escape(socket.gethostname())}\b", "laptop", text)
+        return _SECRET.sub(r"\1…", text)
+
+
+def expect(text: str, *phrases: str) -> None:
+    """Ends the tour unless the text has all the phrases, however its lines are broken."""
+    if missing := [one for one in phrases if one not in " ".join(text.split())]:
+        sys.exit(f"the output lacks {missing}:\n{text}")
+
+
+def _folded(text: str) -> str:
+    """Breaks the lines of programs that leave that to the terminal."""
+    return "\n".join(textwrap.fill(line, COLUMNS) if len(line) > PAGE_COLUMNS else line for line in text.split("\n"))

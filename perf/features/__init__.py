@@ -1,0 +1,1 @@
+"""Benchmarks of SQL, backup, audit, monitoring and upgrades."""

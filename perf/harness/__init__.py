@@ -1,0 +1,1 @@
+"""What benchmarks and demos share: clusters, load generators, meters and reports."""

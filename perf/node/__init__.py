@@ -1,0 +1,1 @@
+"""Benchmarks of the daemon's start, processes and event loop."""

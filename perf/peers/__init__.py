@@ -1,0 +1,1 @@
+"""The systems that dwd is compared with."""
