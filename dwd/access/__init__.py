@@ -1,1 +1,1 @@
-"""Who may do what with buckets and objects: policies, access control lists, ownership. Pure: values in, answers out."""
+"""Access control for buckets and objects: policies, ACLs and ownership. It does no I/O. Calls enter at `decide`."""

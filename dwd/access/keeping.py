@@ -1,7 +1,7 @@
-"""What metadata keeps of access: lists of buckets and objects as JSON, and the documents of a bucket by kind.
+"""The stored form of access settings: ACLs as JSON, and a bucket's documents by kind.
 
-of a list     [["*AllUsers", "R"], ["ann", "F"]]        grantee and permission; a star begins no user's name
-of an object  ["bob", [["bob", "F"]]]                   its owner and its list; nothing: the bucket's owner's alone
+an ACL     [["*AllUsers", "R"], ["ann", "F"]]     grantee and permission; no user name begins with a star
+an object  ["bob", [["bob", "F"]]]                its owner and ACL; empty if it is private to the bucket's owner
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ POLICY, ACL, OWNERSHIP, BLOCK = "policy", "acl", "ownership", "public-access-blo
 """Kinds of documents of a bucket. POLICY is kept as it was written."""
 KINDS = frozenset({POLICY, ACL, OWNERSHIP, BLOCK})
 REMOVED = b"removed"
-"""Of OWNERSHIP and BLOCK, whose absence means the safe thing: what a bucket had by itself was taken away."""
+"""Marks OWNERSHIP or BLOCK as explicitly deleted, since an absent document means the safe default."""
 
 _PERMISSIONS = {
     "R": Permission.READ,
@@ -37,7 +37,7 @@ _GROUP_NAMES = {group: name for name, group in _GROUPS.items()}
 
 
 def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Work[BucketRules]:
-    """What the documents of a bucket say together. Raises Corrupt."""
+    """Combines a bucket's documents into its access rules. Raises Corrupt."""
     policy = None
     if POLICY in documents:
         policy = yield from read_policy(documents[POLICY], bucket)
@@ -52,13 +52,13 @@ def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Wor
 
 
 def stored_ownership(documents: Mapping[str, bytes]) -> Ownership | None:
-    """None where it was removed: then whoever writes an object owns it."""
+    """Returns None if the setting was removed. The writer of an object then owns it."""
     text = documents.get(OWNERSHIP, Ownership.ENFORCED.value.encode())
     return None if text == REMOVED else Ownership(text.decode())
 
 
 def stored_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
-    """None where it was removed: then nothing is blocked."""
+    """Returns None if the setting was removed. Nothing is blocked then."""
     text = documents.get(BLOCK)
     if text is None:
         return ALL_BLOCKED

@@ -1,4 +1,4 @@
-"""The access control list that a request asks for, before it is known who owns what and who exists."""
+"""The ACL that a request asks for, before owners and grantees are resolved."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from dwd.access.acl import Acl, Canned, Grant, canned_acl, explicit_acl
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AclWish:
-    """A canned list, or grants."""
+    """A canned ACL, or explicit grants."""
 
     canned: Canned | None = None
     grants: tuple[Grant, ...] = ()
     addressed: frozenset[str] = frozenset()
-    """Grantees that the request names by an address of mail: users whose name is that address."""
+    """The grantees given by email address. Each is the user whose name is that address."""
     owner: str = ""
-    """Whom the request takes for the owner; empty where it does not say."""
+    """The owner that the request states, if any."""
 
     def acl(self, owner: str, bucket_owner: str) -> Acl:
-        """The list, of a bucket or object of `owner`. Raises InvalidArgument access.malformed_acl."""
+        """Returns the ACL for a bucket or object of `owner`. Raises InvalidArgument access.malformed_acl."""
         if self.canned is not None:
             return canned_acl(self.canned, owner, bucket_owner)
         return explicit_acl(self.grants)

@@ -1,4 +1,4 @@
-"""Carries users, access keys and buckets between the regions of a federation.
+"""Replicates users, access keys and buckets between the regions of a federation.
 
-How they merge stands in `dwd.meta.core.control.shared`. They leave by `sender` and enter by `receiver`.
+Changes leave by `sender` and enter by `receiver`. The merge rules are in `dwd.meta.core.control.shared`.
 """

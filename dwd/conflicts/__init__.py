@@ -1,1 +1,4 @@
-"""What becomes of writes that lost against concurrent ones of other regions: the inbox, and the strategies."""
+"""Lists and resolves conflicts between concurrent writes in different regions.
+
+Operators' requests enter at `inbox` and `resolution`. `worker` applies each bucket's strategy automatically.
+"""

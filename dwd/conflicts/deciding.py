@@ -1,4 +1,4 @@
-"""Carries a decision out, be it an operator's or a strategy's. Each ends in one CloseConflict."""
+"""Resolves a conflict as an operator or a strategy has decided. Each resolution ends in one CloseConflict."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def usual_suffix(record: ConflictRecord, charter: Charter) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Case:
-    """A record as it was seen, and who decides it. Every method raises what CloseConflict names."""
+    """A conflict record as it was read, and who resolves it. Every method raises the errors of CloseConflict."""
 
     context: Context
     row: BucketRow
@@ -54,11 +54,11 @@ class Case:
     automatic: bool = False
 
     async def keep_one(self, keep: Keep, *, deadline: float) -> None:
-        """Keeps the current side or the loser."""
+        """Keeps either the current or the conflicting version."""
         await self._close(self._command(keep), deadline)
 
     async def keep_both(self, suffix: str, *, deadline: float) -> None:
-        """Moves the loser to a key of its own. No block is copied: only what is bound to the key is sealed anew."""
+        """Moves the conflicting version to a new key. It copies no block, and re-encrypts only key-bound data."""
         meta, bucket, lost = self.context.meta, self.row.name, self.record.loser_row
         key = lost.key + suffix
         NEW_KEY.check(key)
@@ -92,7 +92,7 @@ class Case:
         await upload.named_by(self._close(command, deadline))
 
     def _command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
-        """The lock is that of the version which is written. That has the loser's headers, unless others are given."""
+        """The lock is that of the written version, whose headers default to those of the conflicting version."""
         tags = (headers or decode_headers(self.record.loser_row.headers)).tags
         return CloseConflict(
             bucket=self.row.name,

@@ -1,1 +1,1 @@
-"""Emptying a bucket, or a prefix of it, as a job."""
+"""Bulk deletion of a bucket's contents, or of a prefix. The job runner enters at `job`."""

@@ -1,4 +1,4 @@
-"""Reads what a job that empties has to delete, a page at a time and over all shards."""
+"""Lists what a bulk deletion has to delete, page by page across all shards."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Page:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Glance:
-    """What the first pages hold. They are all there is if `whole`."""
+    """The totals of the first pages. They are complete if `whole` is set."""
 
     count: int
     size: int

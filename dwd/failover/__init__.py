@@ -1,1 +1,4 @@
-"""The health of regions, and moving clients from one region to another: docs/design/failover.md."""
+"""Tracks the health of regions, and moves clients from one region to another (docs/design/failover.md).
+
+Jobs enter at `kinds`. `region_prober` and `auto_failover` run in the background.
+"""

@@ -1,7 +1,7 @@
-"""Closes and opens the shards as the charter says, and proves what a closed region has delivered.
+"""Closes and opens shards for writes as the federation config says, and proves what a closed region has delivered.
 
 Invariant: a shard's log orders its gate among its writes, and backlogs are read after every gate has committed. So no
-write commits behind a proof, whatever a slow node believes.
+write commits after a proof, even from a node with a stale view.
 """
 
 from __future__ import annotations
@@ -123,7 +123,7 @@ class Gate:
         return sorted(pending)
 
     async def follow(self, charter: bytes, teller: Region) -> Federation:
-        """Returns once every shard follows this charter, or the later one that is returned."""
+        """Returns once every shard follows this federation config, or the later one that is returned."""
         await self._council.learn(charter, teller=teller, deadline=self._soon())
         federation = await self._council.federation(deadline=self._soon())
         await self._enforce(federation, list(self._meta.shards()))

@@ -1,7 +1,7 @@
-"""Probes the other regions, and keeps in control what all of them report.
+"""Probes the other regions, and stores all their reports in the control group.
 
-Only the leader of control probes, so a link costs the same however many nodes there are. Any node answers, by a
-linearizable read of control: a region that has lost its quorum is as silent as a dead one.
+Only the control group's leader probes, so a link costs the same however many nodes there are. Any node answers, with a
+linearizable read of that group. So a region that has lost its quorum is as silent as a dead one.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ _log = structlog.get_logger("dwd.failover")
 
 
 class Lookout:
-    """Implements `Worker`. `latest` is what it saw last, and None on nodes that do not lead control."""
+    """Implements `Worker`. `latest` is its last result, and None unless this node leads the control group."""
 
     name = "failover.lookout"
 
@@ -82,13 +82,13 @@ class Lookout:
         links.serve(Probe, self._answer)
 
     async def outlook(self, *, deadline: float) -> Outlook:
-        """Returns the reports that control keeps. Raises as `MetaClient` does."""
+        """Returns the reports stored in the control group. Raises as `MetaClient` does."""
         row = await self._meta.read(GetOutlook(), deadline=deadline)
         return replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
 
     @contextmanager
     def exported(self) -> Iterator[None]:
-        """Feeds the gauges meanwhile."""
+        """Exports the gauges while the context is open."""
         with ExitStack() as stack:
             stack.callback(_HEALTH.watch(lambda: _healths(self.latest)))
             stack.callback(_PHI.watch(lambda: _phis(self.latest)))

@@ -1,4 +1,4 @@
-"""What jobs about regions are told, what their steps work from, and the checks that their plans share."""
+"""The arguments and plan details of region jobs, and the checks that their plans share."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ class Order:
         return json.dumps(asdict(self), sort_keys=True).encode()
 
     def record(self, manner: Manner, *, name: str = "", by: str = "", reason: str = "", now: int = 0) -> Failover:
-        """Returns the record of carrying it out. Plans try their moves with one that has no name."""
+        """Returns the failover record for this spec. Plans test their transitions with an unnamed one."""
         return Failover(
             name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
         )
 
 
 def order_of(job: RunningJob) -> Order:
-    """Returns what was agreed to."""
+    """Returns the spec in the job's confirmed plan."""
     return Order(**json.loads(job.plan.details))
 
 
@@ -90,7 +90,7 @@ def unserved(charter: Charter, source: Region, target: Region, unheld: Iterable[
 
 
 def heirs_of(charter: Charter, region: Region) -> list[Region]:
-    """Returns the regions that must have all of one that leaves."""
+    """Returns the regions that must have all the data of one that leaves."""
     return [one for one in charter.stand_ins(region) if one.state is RegionState.ACTIVE]
 
 

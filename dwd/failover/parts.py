@@ -1,4 +1,4 @@
-"""What the jobs and the warden of failover work with."""
+"""The dependencies and steps that the failover jobs and `AutoFailover` share."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _log = structlog.get_logger("dwd.failover")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailoverParts:
-    """One a node. Every method raises as `Council.change` does."""
+    """Each node has one. Every method raises as `ConfigPaxos.change` does."""
 
     meta: MetaClient
     council: Council
@@ -52,7 +52,7 @@ class FailoverParts:
         return self.clock.monotonic() + CHANGE_SECONDS
 
     async def charter(self) -> Charter:
-        """Returns the newest charter that this region has."""
+        """Returns the newest federation config that this region has."""
         return (await self.council.federation(deadline=self.soon())).charter
 
     async def matrix(self) -> Matrix:
@@ -61,7 +61,7 @@ class FailoverParts:
         return Matrix(await self.council.federation(deadline=deadline), await self.lookout.outlook(deadline=deadline))
 
     async def change(self, amend: Callable[[Charter], Charter], *, without: int = 0) -> Charter:
-        """Changes the charter."""
+        """Changes the federation config."""
         return await self.council.change(amend, without=without, deadline=self.soon())
 
     async def finish(self, name: str, *, without: int = 0) -> Failover:
@@ -71,7 +71,7 @@ class FailoverParts:
         source, target = charter.numbered(record.source), charter.numbered(record.target)
         await self.gate.standing(charter, target)
         if source.takes_writes:
-            with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it hears of the charter
+            with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it learns the config
                 await self.gate.standing(charter, source)
         now = self.clock.unix_ms()
         charter = await self.change(lambda newest: moves.measured(newest, name, now), without=without)

@@ -1,7 +1,7 @@
 """The job that takes a region from joining to serving.
 
-The feeds of the other regions move the data, and `dwd.geo.seeded` finds out when a bucket has arrived, with or without
-this job. It shows their progress, proves the result, and only then has the charter say that clients may come.
+The feeds of the other regions move the data, and `dwd.geo.seeded` detects when a bucket has arrived, with or without
+this job. The job shows progress, verifies the result, and only then marks the region as ready for clients.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class SeedKind:
         return size, f"from {source.name}: {orders.lacking(found)}{times}"
 
     async def _receive(self, job: RunningJob) -> None:
-        """Returns once all buckets are known and seeded. Each region owes everything, but one copy is sent."""
+        """Returns once all buckets are known and seeded. Each region queues everything, but one copy is sent."""
         parts, total = self._parts, job.plan.total
         while True:
             federation, began = await self._federation(), parts.clock.monotonic()

@@ -1,4 +1,4 @@
-"""What happens without an operator: a fenced region returns, and a lost one is failed over where that is set."""
+"""Readmits a fenced region without an operator, and fails a lost one over if automatic failover is on."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
 
 
 class Warden:
-    """Implements `Worker`. It works on the leader of control."""
+    """Implements `Worker`. It runs on the leader of the control group."""
 
     name = "failover.warden"
     idle_seconds = 1.0
@@ -56,9 +56,9 @@ class Warden:
             await parts.change(lambda newest: moves.corrected(newest, record.name, risk))
 
     async def _come_back(self, federation: Federation) -> None:
-        """Opens this region once the books are settled and the trees agree: books miss what older disks have lost.
+        """Opens this region once backlogs are empty and the trees agree. Backlogs miss what old disks have lost.
 
-        Dead letters hold nothing up: they stay here, listed, until an operator has dealt with them.
+        Dead letters do not block this. They stay listed here until an operator has dealt with them.
         """
         parts, own = self._parts, federation.own
         if own.epoch != self._epoch:

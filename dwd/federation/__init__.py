@@ -1,4 +1,4 @@
-"""Regions that trust each other: who belongs, how they reach each other, and how they are.
+"""Federation membership: which regions belong, how they reach each other, and which state they are in.
 
-It knows nothing of buckets or objects. Those who do enter by `dwd.federation.ports`.
+It knows nothing of buckets or objects. Calls between regions enter at `ports`, config changes at `config_paxos`.
 """

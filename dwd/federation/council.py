@@ -1,11 +1,11 @@
-"""Decides the charter of a federation, one revision after another.
+"""Decides the federation config by Paxos, one revision after another.
 
 Each revision is one run of Paxos among the members of the revision before it. A region is one voter, and its control
 group keeps its votes. Any node of any region proposes. There is no leader, so nothing is sent while nothing changes.
 
 Invariants:
-* all regions that have a revision have the same charter under it, as long as no member lies;
-* a roster is neither learnt, accepted nor proposed on the word of a witness, and an older one never returns.
+* all regions that have a revision have the same config under it, as long as no member lies;
+* a data-region list is never learnt, accepted or proposed on the word of a witness, and an older one never returns.
 
 Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
 Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-the-charter-is-decided-by-paxos.md.
@@ -31,16 +31,16 @@ from dwd.meta.core.control.shared.commands import CharterRow, GetCharter, LearnC
 from dwd.runtime.abreast import abreast
 
 STEP_SECONDS = 5.0
-"""For one region's answer."""
+"""The timeout for one region's answer."""
 TELL_SECONDS = 1.0
-"""How long a change waits for regions to hear of it. Those that do not are told by `dwd.federation.herald`."""
+"""How long a change waits for regions to learn it. `ConfigGossip` updates the rest."""
 RIVAL_PAUSE_SECONDS_MAX = 0.3
 BALLOT_RANDOM_BITS = 40
 """A ballot is a round, and random bits that tell proposers apart."""
 
 
 class Council:
-    """This node's part in the federation's decisions."""
+    """This node's Paxos proposer and acceptor for the federation config."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock, rng: Rng) -> None:
         self._meta = meta
@@ -51,7 +51,7 @@ class Council:
         links.serve(Greeting, self._greeted)
 
     async def federation(self, *, deadline: float) -> Federation:
-        """Returns the federation as control has it now. Raises NotFound federation.none."""
+        """Returns the federation from the control group. Raises NotFound federation.none."""
         found = federation_of(await self._meta.read(GetCharter(), deadline=deadline))
         if found is None:
             raise NotFound(
@@ -64,11 +64,11 @@ class Council:
     async def change(
         self, amend: Callable[[Charter], Charter], *, without: int = 0, believed: str = "", deadline: float
     ) -> Charter:
-        """Has a majority of the regions agree to `amend` of the newest charter, and returns the result.
+        """Applies `amend` to the newest config, gets a majority of regions to accept the result, and returns it.
 
-        `amend` may be called several times, also on a charter that has its change already. `without` is a region that
-        is lost for good, and does not count. Raises what `amend` raises; Unavailable federation.no_quorum, after which
-        the change may still take effect with the next one. `believed` is a roster that an operator vouches for.
+        `amend` may be called several times, also on a config that has its change already. `without` is a permanently
+        lost region that does not count. Raises what `amend` raises, or Unavailable federation.no_quorum: the change may
+        then still take effect with the next one. `believed` is a data-region list that an operator has confirmed.
         """
         highest = 0
         while True:
@@ -101,10 +101,10 @@ class Council:
             await asyncio.sleep(self._rng.uniform(0, RIVAL_PAUSE_SECONDS_MAX))
 
     async def learn(self, encoded: bytes, *, teller: Region | None = None, deadline: float) -> Federation:
-        """Keeps a charter that was decided, unless a later one is here. Returns what holds then.
+        """Stores a decided config unless a later one is known, and returns the one in force.
 
-        Raises NotFound for one without this cluster, Conflict for one that cannot follow the one here, VersionRefused,
-        and Unavailable federation.unvouched where the word of its `teller` is not enough.
+        Raises NotFound if it lacks this cluster, Conflict if it cannot follow the local one, VersionRefused, and
+        Unavailable federation.unvouched if the word of `teller` is not enough.
         """
         charter, known = decode_charter(encoded), self._meta.view.federation()
         if known is None:
@@ -123,7 +123,7 @@ class Council:
             known = await self._keep(charter, encoded, replaces=known.charter.revision, deadline=deadline)
 
     async def secede(self, *, deadline: float) -> Federation:
-        """Makes this region, which was removed, a federation of its own. Raises as `amendments.secede` does."""
+        """Detaches this removed region into its own federation. Raises as `config_changes.secede` does."""
         while True:
             known = await self.federation(deadline=deadline)
             alone = secede(known)
@@ -132,7 +132,7 @@ class Council:
             await self._keep(alone, encode_charter(alone), replaces=known.charter.revision, deadline=deadline)
 
     async def greet(self, region: Region, charter: Charter, *, deadline: float) -> None:
-        """Returns once the region has this charter or a later one, which this region then has too. Raises DwError."""
+        """Returns once the region has this config or a later one, which this region then has too. Raises DwError."""
         greeting = Greeting(revision=charter.revision)
         news = await self._links.ask(region, greeting, deadline=deadline)
         if news.revision > charter.revision:
@@ -157,7 +157,7 @@ class Council:
         return await self.federation(deadline=deadline)
 
     async def _require_vouched(self, teller: Region, told: tuple[bytes, ...], *vouched: str, deadline: float) -> None:
-        """Raises Unavailable where a witness tells of a roster that this region neither has nor has voted for."""
+        """Raises Unavailable if a witness reports a data-region list that this region neither has nor voted for."""
         if not teller.witness:
             return
         row = await self._meta.read(GetCharter(), deadline=deadline)
@@ -169,7 +169,7 @@ class Council:
     async def _poll(
         self, federation: Federation, voters: list[Region], ballot: Ballot, believed: str, deadline: float
     ) -> list[CharterRow]:
-        """Returns the answers of the first majority. A witness that tells of an unknown roster counts as silent."""
+        """Returns the first majority's answers. A witness with an unknown data-region list counts as silent."""
         vouched, doubts = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
         votes: list[CharterRow] = []
         silent: dict[str, str] = {}

@@ -1,4 +1,4 @@
-"""Spreads the newest charter to regions that missed it, and keeps this region's authorities in it true."""
+"""Sends the newest federation config to regions that missed it, and keeps this region's CAs in it up to date."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CHANGE_SECONDS = 20.0
 
 
 class Herald:
-    """Implements `Worker`. It works on the leader of control."""
+    """Implements `Worker`. It runs on the leader of the control group."""
 
     name = "federation.herald"
     idle_seconds = GREET_SECONDS
@@ -82,5 +82,5 @@ class Herald:
 
 
 def authorities_in(topology: Topology) -> str:
-    """Returns the authorities of a cluster as a charter names them."""
+    """Returns a cluster's certificate authorities as the federation config lists them."""
     return bundle_of(sorted(topology.authorities())).decode()

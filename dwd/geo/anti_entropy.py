@@ -61,8 +61,8 @@ class _Pass:
 class Proof:
     """The search for one pass that finds two regions equal in all that was written up to `since_unix_ms`.
 
-    Equal roots show that. While clients write, roots differ, and every differing entry must be younger and on its way.
-    What only an operator can mend holds no proof up: `left` counts it.
+    Equal roots show that. While clients write, roots differ, and every differing entry must be newer and in transit.
+    Differences that only an operator can repair do not block the check: `left` counts them.
     """
 
     since_unix_ms: int

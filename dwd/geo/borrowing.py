@@ -41,11 +41,11 @@ from dwd.runtime.files import Buffer
 
 FIND_SECONDS = 3.0
 SHUNNED_SECONDS = 10.0
-"""A region that has let a request wait in vain is not asked for so long."""
+"""A region that has timed out is skipped for this long."""
 PAGES_MAX = 64
 """Pages of the entries of one key that are read from one region."""
 ROOM_BYTES = 16 * BLOCK_BYTES
-"""Borrowed bytes that wait on this node for their clients."""
+"""The memory budget for read-through bytes that wait for their clients."""
 
 _BORROWED = counter(
     "dwd.geo.borrowed",
@@ -58,7 +58,7 @@ _BORROWED = counter(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteVersion:
-    """Implements `Loan`. Each block has a deadline of its own; `deadline` is for the rest."""
+    """Implements `RemoteSource`. Each block has its own deadline; `deadline` is for the rest."""
 
     context: Context
     links: Links
@@ -88,7 +88,7 @@ class RemoteVersion:
                 data = (await self._from(position, unsealer))[: wanted.end - position]
                 position += len(data)
                 yield data
-                del data  # or it would stay in memory while the next block waits for room
+                del data  # or it would stay in memory while the next block waits for budget
 
     async def bring(self) -> None:
         ask = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
@@ -106,7 +106,7 @@ class RemoteVersion:
 
 
 class Borrower:
-    """Implements `Lenders`."""
+    """Implements `ReadThrough`."""
 
     def __init__(self, context: Context, links: Links) -> None:
         self._context, self._links = context, links

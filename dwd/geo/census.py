@@ -24,7 +24,7 @@ from dwd.objects.borrowed import open_seeding
 from dwd.runtime.abreast import abreast
 
 BUCKETS_MAX = 1_000
-"""Buckets in one question."""
+"""The most buckets in one request."""
 COUNT_SECONDS = 2.0
 
 

@@ -1,6 +1,6 @@
-"""Compares one bucket with another region: the roots with their branches, then leaves, then entries.
+"""Compares one bucket's Merkle tree with another region's: the roots and branches, then leaves, then entries.
 
-Writes go on meanwhile. A version counts as missing only where its sender's books said "acknowledged" before the
+Writes go on meanwhile. A version counts as missing only if its sender had recorded the acknowledgement before the
 receiver was read. So this region is read first, and read again for what it seems to lack itself.
 """
 

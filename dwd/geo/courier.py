@@ -1,4 +1,4 @@
-"""Carries versions of one bucket to one region. It keeps no books: whoever calls it does."""
+"""Replicates versions of one bucket to one region. The caller tracks what has been delivered."""
 
 from __future__ import annotations
 
@@ -39,14 +39,14 @@ from dwd.runtime.abreast import abreast
 from dwd.runtime.budget import ByteBudget
 
 LOCAL_SECONDS = 20.0
-"""For a step inside this region."""
+"""The timeout for a step inside this region."""
 ASK_SECONDS = 30.0
-"""For an answer, besides the time that the bytes under way to that region need."""
+"""The timeout for an answer, on top of the transfer time of the bytes in flight to that region."""
 BYTES_PER_SECOND_MIN = 60_000
 """The slowest link that is waited for: half a megabit."""
 OFFERS_AT_ONCE = 4
 SENT_UNCOUNTED = "geo.sent_uncounted"
-"""The key under which control keeps the name of the failover whose count a sender has stopped waiting for."""
+"""The control group stores under this key the failover whose RPO count a sender has stopped waiting for."""
 
 _SENT = counter(
     "dwd.geo.sent", "Bytes of objects that were sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS
@@ -69,10 +69,10 @@ _ERRORS = counter(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Courier:
-    """`room` bounds the bytes under way to the region, and `throttle` their rate.
+    """`room` limits the bytes in flight to the region, and `throttle` their rate.
 
-    What goes wrong with one version is told in its acknowledgement. What goes wrong with the link or the whole bucket
-    is raised as a DwError.
+    The failure of one version is reported in its acknowledgement. A failure of the link or of the whole bucket is
+    raised as a DwError.
     """
 
     context: Context
@@ -84,7 +84,7 @@ class Courier:
     identity: int
 
     async def offer(self, parcels: Sequence[Parcel]) -> list[Acknowledgement]:
-        """Offers versions in batches, with what their parcels hold besides blocks."""
+        """Offers versions in batches, with everything except their blocks."""
         answers = [WANTED] * len(parcels)
 
         async def send(first: int) -> None:

@@ -1,9 +1,9 @@
-"""Asks the other regions about versions that are so old that their deletion may have been forgotten.
+"""Checks old versions against the tombstone horizons of other regions, which may have deleted and forgotten them.
 
-A region knows up to when it has collected tombstones, and refuses older versions. One that joined later knows nothing,
-and cannot tell its seed from what another region finds on old disks. So it takes only what no other would refuse.
+A region knows up to when it has collected tombstones, and rejects older versions. One that joined later has no such
+horizon, and cannot tell its seed from stale data on old disks. So it accepts only what no other region would reject.
 
-Hazard: fenced and removed regions are not asked, or no region could be seeded in the place of a lost one.
+Hazard: fenced and removed regions are not asked, or no region could be seeded to replace a lost one.
 """
 
 from __future__ import annotations
@@ -105,14 +105,14 @@ class Doubts:
 
 
 def has_outlived_bucket(reason: str) -> bool:
-    """Returns whether a debt with this reason is paid only by force."""
+    """Returns whether a retry-queue entry with this reason is sent only by force."""
     return _EMPTIED in reason
 
 
 async def vouch_for(courier: Courier, owed: list[Debt], sifted: int) -> list[Debt]:
-    """Forces the debts that earlier rules had left out, since they may be older than the receiver's tombstones.
+    """Forces the queue entries that earlier rules left out, since they may be older than the receiver's tombstones.
 
-    One stays as it is where another holder objects or is silent. If the version exists, that holder sends it too.
+    An entry is unchanged if another holder objects or is silent. If the version exists, that holder sends it too.
     """
     view, clock, bucket = courier.context.meta.view, courier.context.clock, courier.row.name
     settings, federation = view.replication(bucket), view.federation()

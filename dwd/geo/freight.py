@@ -1,7 +1,7 @@
-"""Makes versions ready to leave this region, and ready to be stored once they have come.
+"""Encodes versions for sending to another region, and decodes received ones for storage.
 
-Blocks travel as they are stored, compressed and sealed, and are coded anew with the receiver's profile. Only the
-object's data key changes its wrapping. So no region needs another's keys, and objects under customers' keys travel too.
+Blocks are sent as stored, compressed and encrypted, and are erasure-coded again with the receiver's profile. Only the
+object's data key is rewrapped. So no region needs another's keys, and objects with customer keys replicate too.
 
 Invariant: a piece is stored only with the checksum that its first region computed.
 """
@@ -39,7 +39,7 @@ _FOR_THE_WIRE = Packer(level=1, cipher=None)
 
 
 def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) -> Offered:
-    """Returns all of a parcel but its blocks. Raises as `ObjectKeys` does."""
+    """Returns a version as it is offered, without its blocks. Raises as `ObjectKeys` does."""
     slot, content, inline = parcel.entry.slot, parcel.content, None
     if content is not None:
         content = bare_content(keys, row, slot.key, content)
@@ -64,7 +64,7 @@ def bare_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -
 
 
 async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
-    """Returns an extent as it travels. Raises as `BlockStore.read` does."""
+    """Returns an extent in the form that is sent. Raises as `BlockStore.read` does."""
     piece = await read_extent(context, placed, deadline=deadline)
     return piece if placed.content.packing else await _beside(context, _compressed, piece)
 
@@ -100,7 +100,7 @@ def own_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) ->
 
 
 def own_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
-    """Returns inline bytes, sealed with this region's key of the bucket. Raises Corrupt, InvalidArgument."""
+    """Returns inline bytes, encrypted with this region's bucket key. Raises Corrupt, InvalidArgument."""
     data = _verified(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
     return keys.bucket(row).inline.seal(data, context=owner_of(row.name, key))
 

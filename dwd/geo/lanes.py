@@ -1,10 +1,10 @@
-"""One turn of sending a bucket to a region, in each of three lanes that do not wait for each other.
+"""Sends one round of a bucket's changes to a region, from one of three independent queues.
 
-    FEED    follows the shard's changes: deletions, edits and inline objects. What takes more becomes a debt.
-    SMALL   pays debts of up to a block.
-    LARGE   pays the others, some blocks at a time and in turns.
+    FEED    follows the shard's changes: deletions, edits and inline objects. The rest goes to the retry queue.
+    SMALL   sends retry-queue entries of up to one block.
+    LARGE   sends the other entries in turns, a few blocks at a time.
 
-Invariant: the books change only after the region has answered. A sender that dies in between only repeats itself.
+Invariant: progress is recorded only after the region has answered. A sender that dies in between only sends again.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LARGE_AT_ONCE = 2
 
 
 class Lane(Enum):
-    """A kind of sending that waits for no other."""
+    """A queue of changes that never waits for the others."""
 
     FEED = "feed"
     SMALL = "small"
@@ -40,7 +40,7 @@ class Lane(Enum):
 
 
 async def follow(courier: Courier, group: GroupId, cursor: Stamp) -> None:
-    """Offers the next page of the feed, and moves the cursor past it. Raises as `Courier` and `MetaClient` do."""
+    """Offers the next page of the feed, and advances the cursor. Raises as `ObjectReplicator` and `MetaClient` do."""
     meta, clock = courier.context.meta, courier.context.clock
     bucket, region = courier.row.name, courier.region.number
     query = FeedPage(bucket=bucket, region=region, after=cursor)
@@ -57,7 +57,7 @@ async def follow(courier: Courier, group: GroupId, cursor: Stamp) -> None:
 
 
 async def pay(courier: Courier, group: GroupId, *, large: bool) -> None:
-    """Sends what has been due longest. Raises as `Courier` and `MetaClient` do."""
+    """Sends the entries that have been due longest. Raises as `ObjectReplicator` and `MetaClient` do."""
     meta, clock = courier.context.meta, courier.context.clock
     bucket, region = courier.row.name, courier.region.number
     limit = LARGE_AT_ONCE if large else OFFERED_MAX
@@ -83,7 +83,7 @@ async def pay(courier: Courier, group: GroupId, *, large: bool) -> None:
 
 
 def _again(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
-    """Returns the debt with when it is tried next, and why."""
+    """Returns the queue entry with the time and the reason of its next attempt."""
     age_ms = earliest_unix_ms - stamp_ms(debt.changed)
     pause_ms = {
         Reception.WANTED: 0,

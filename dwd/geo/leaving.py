@@ -39,7 +39,7 @@ COMPARE, DROP = STEPS = ("compare", "drop")
 FORCED = b'{"forced":true}'
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0
-"""After a job that has left copies, because it failed or was cancelled."""
+"""The delay after a job that failed or was cancelled, and left copies behind."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -177,7 +177,7 @@ class DropCopiesKind:
 
 
 class LeftBuckets:
-    """Implements `Worker`, on the leader of control. It starts the job for each bucket that needs one."""
+    """Implements `Worker`, on the control group's leader. It starts the job for each bucket that needs one."""
 
     name = "geo.leave"
     idle_seconds = LOOK_SECONDS

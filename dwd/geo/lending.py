@@ -1,4 +1,4 @@
-"""Serves versions to regions that read through, and has those sent before all else that they are owed."""
+"""Serves versions to regions that read through, and moves those versions to the front of their queues."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class LendBlock(Ask[LentBlock]):
 
 
 class Lender:
-    """Answers `LendVersion` and `LendBlock`, within the room and the bandwidth of the couriers."""
+    """Answers `LendVersion` and `LendBlock`, within the memory and bandwidth limits of replication."""
 
     def __init__(self, context: Context, courier: Callable[[Region, BucketRow], Courier]) -> None:
         self._context, self._meta = context, context.meta

@@ -1,4 +1,4 @@
-"""Which buckets a shard is to share with which regions, and the command that brings it a step closer to that."""
+"""Computes which buckets a shard should replicate to which regions, and the next command towards that state."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def drop_job(view: ControlView, bucket: str) -> JobRow | None:
 
 
 def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
-    """Returns how control wants the bucket shared. One without an identity has no peers."""
+    """Returns the bucket's desired replication, from the control group. One without an identity has no peers."""
     identity, settings = view.shared_bucket(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(
@@ -102,7 +102,7 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
 
 
 async def shares_of(meta: MetaClient, group: GroupId, *, bucket: str = "", deadline: float) -> dict[str, Share]:
-    """Returns the shared buckets of a shard by name: all, or this one."""
+    """Returns the replicated buckets of a shard by name: all of them, or only `bucket`."""
     shares: dict[str, Share] = {}
     query = ListShares(bucket=bucket)
     while True:

@@ -1,1 +1,1 @@
-"""Lifecycle rules carried out: objects that expire, change their storage class, uploads that are given up."""
+"""Applies lifecycle rules: expiration, storage class transitions and aborted uploads. Work starts in `worker`."""

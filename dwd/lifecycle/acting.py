@@ -1,4 +1,4 @@
-"""What a page of a pass found due, carried out: in commands that look at each version once more."""
+"""Executes the lifecycle actions that are due in one page, with commands that check each version again."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.observability.metrics import Audience
 
 CALL_SECONDS = 10.0
 MOVED_BYTES_MAX = 512 * 1024
-"""Headers that one command carries."""
+"""The most header bytes in one command."""
 
 _DONE = metrics.counter(
     "dwd.lifecycle.actions",
@@ -48,8 +48,8 @@ class Actor:
     group: GroupId
 
     async def act(self, page: Page) -> None:
-        """Raises Conflict meta.bucket_stale once the bucket or its rules are others, and Unavailable while this node
-        cannot know. What was not done by then stays.
+        """Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable while this node
+        cannot tell. The remaining actions are then skipped.
         """
         # Pages have the newest version of a key first, but the oldest has to go first: a version stays when fewer
         # newer ones are in front of it than were seen.
@@ -99,7 +99,7 @@ class Actor:
                 _DONE.add(1, action="aborted")
 
     async def _send(self, command: ExpireVersions | MoveVersions | AbortUpload) -> Receipt:
-        """A page takes many commands, and each may take long: the rules are looked at before every one."""
+        """Checks the rules before each command, since a page takes many commands and each may be slow."""
         await self.meta.freshness.ensure()
         if digest_of(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:
             raise Conflict("meta.bucket_stale", f"bucket {self.bucket.name} has other rules now")
@@ -113,7 +113,7 @@ def _moved(one: DueVersion, storage_class: str) -> Moved:
 
 
 def _sized(moved: Sequence[Moved]) -> Iterator[list[Moved]]:
-    """In portions that one command can carry."""
+    """Yields batches that each fit into one command."""
     some: list[Moved] = []
     size = 0
     for one in moved:

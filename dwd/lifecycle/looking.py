@@ -1,4 +1,4 @@
-"""One page of a pass: what a shard holds of a bucket, and what its rules want of it now."""
+"""Scans one page of a bucket in one shard for lifecycle actions that are due."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class DueUpload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Page:
-    """What is due of so many rows, and where the pass goes on."""
+    """The actions due in the scanned rows, and where the pass continues."""
 
     versions: tuple[DueVersion, ...] = ()
     uploads: tuple[DueUpload, ...] = ()
@@ -48,7 +48,7 @@ class Page:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Looker:
-    """Looks at one bucket by its rules."""
+    """Scans one bucket with its lifecycle rules."""
 
     meta: MetaClient
     bucket: BucketRow
@@ -56,7 +56,7 @@ class Looker:
     calendar: Calendar
 
     async def look(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
-        """The next page of the pass over this shard."""
+        """Returns the next page of the pass over this shard."""
         ahead = stretches(self.rules, at.as_of_ms, self.calendar)
         if at.stretch >= len(ahead):
             return Page(behind=at.next_stretch(len(ahead)))
@@ -113,7 +113,7 @@ class Looker:
 
 
 def aging_of(version: AgedVersion) -> Aging:
-    """As rules see it."""
+    """Returns what lifecycle rules need to know of a version."""
     row, said = version.object, decode_more(version.object.headers)
     return Aging(
         key=row.key,

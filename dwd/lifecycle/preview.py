@@ -1,4 +1,4 @@
-"""What lifecycle rules would do next with a bucket, and why; nothing is done."""
+"""A dry run of a bucket's lifecycle rules: what they would do next, and why."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SCANNED_MAX = 1_000_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """Where the passes over a bucket stand in one shard; None: there was none yet."""
+    """The progress of the pass over a bucket in one shard. `at` is None before the first pass."""
 
     group: GroupId
     at: Pass | None
@@ -45,7 +45,7 @@ class Plan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Coming:
-    """What is to happen to a version or an upload. `stays`: a lock keeps it all the same."""
+    """A future action on a version or an upload. `stays` means that a lock prevents it."""
 
     key: str
     version: str

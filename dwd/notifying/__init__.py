@@ -1,1 +1,1 @@
-"""Tells webhooks what happened to objects, as the notification rules of buckets want it."""
+"""Bucket notifications: sends object events to webhooks. Work starts in `worker`."""

@@ -1,6 +1,6 @@
 """Tells the leader of a shard how far its outbox may grow on the data disks of all its replicas.
 
-A node that has too little room for full outboxes says so in a record of control.
+A node with too little free space for full outboxes reports that in a record of the control group.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ DISK_BYTES_PER_BYTE = 2
 """Allows for pages of SQLite that are partly empty."""
 STEP_BYTES = 16 * MIB
 TOLERANCE = 0.25
-"""A smaller change of the room is not worth an entry in the log of control."""
+"""A smaller change in free space is not worth an entry in the control group's log."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +57,7 @@ class DiskRoom:
             await self._records.remove(removed)
 
     def by_shard(self) -> dict[int, int]:
-        """Returns the least room among the replicas that are up. A shard that has enough is left out."""
+        """Returns the least free space among each shard's live replicas. Shards with enough are left out."""
         known, least = self._known(), dict[int, int]()
         for row in self._meta.view.topology().nodes:
             if row.liveness is Liveness.UP and (room := known.get(hex_id(row.node))):

@@ -1,8 +1,7 @@
-"""Whether a caller may do what they ask for: the one place where the object API allows and refuses.
+"""Authorises requests. This is the only place where the object API allows or denies one.
 
-The owner of a bucket, and administrators, are let through at once where the bucket has no policy and no objects of
-others. For everybody else `dwd.access` decides, by what the bucket's documents say. Operators run the cluster: what
-they may do stands in `dwd.admin.access`.
+The bucket's owner and administrators are allowed at once if the bucket has no policy and no objects of other owners.
+Otherwise `dwd.access` decides from the bucket's documents. The rights of cluster operators are in `dwd.admin.access`.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ OF_VERSIONS = {
 
 @passing
 class Visit:
-    """A caller at a bucket. `rules` None: they may do everything there, and everything is the owner's."""
+    """A caller's access to a bucket. If `rules` is None, all is allowed and the bucket's owner owns every object."""
 
     row: BucketRow
     caller: Caller

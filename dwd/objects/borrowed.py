@@ -1,7 +1,7 @@
-"""Read-through: requests about a version that another region has, and this one has not.
+"""Read-through: serves requests for a version that only another region has.
 
-A region reads through where the bucket says so and it finds nothing. While it is being seeded it always asks, because
-an old version may have come before the marker that hides it.
+A region reads through on a miss, if the bucket enables that. While it is being seeded it always asks, because an old
+version may have arrived before the delete marker that hides it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ A = TypeVar("A")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LentAnswer(ObjectAnswer):
-    """Has a loan in the place of blocks."""
+    """An answer that has a `RemoteSource` instead of blocks."""
 
     loan: Loan
 
@@ -59,7 +59,7 @@ async def loan_for(
     writing: bool,
     deadline: float,
 ) -> Loan | None:
-    """Returns None where this region answers by itself. Raises as `Lenders.find` does."""
+    """Returns None if this region can answer by itself. Raises as `ReadThrough.find` does."""
     seeding = bool(open_seeding(context.meta.view, federation.own, settings, row.name))
     if not seeding:
         if not settings.read_through:
@@ -82,7 +82,7 @@ async def read_through(
     *,
     deadline: float,
 ) -> A:
-    """Answers HeadObject, GetObject, GetPartBounds or GetObjectParts. Raises as `Lenders` and `Loan` do."""
+    """Answers HeadObject, GetObject, GetPartBounds or GetObjectParts. Raises as `ReadThrough` and its source do."""
     if not open_seeding(context.meta.view, federation.own, settings, row.name):
         own = await context.meta.read(query, deadline=deadline)
         if not _is_miss(own):
@@ -94,7 +94,7 @@ async def read_through(
 
 
 async def lent(loan: Loan, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
-    """Answers such a query from a loan."""
+    """Answers such a query from a `RemoteSource`."""
     content, inline = await loan.describe()
     found = borrowed_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)
     return cast("A", _about_parts(query, found, content) or LentAnswer(object=found, inline=inline, loan=loan))

@@ -1,13 +1,13 @@
-"""Group commit for blocks: small puts that meet at this gateway are written as one block, a bundle (ADR 0067).
+"""Group commit for blocks: concurrent small puts at this gateway are written as one shared block (ADR 0067).
 
-While nothing of its cohort is being written, a put is written at once, alone. Later ones wait for that write to end.
+A put is written at once, alone, if no write with its batch key is running. Later ones wait for that write to end.
 
 Invariants:
-* a bundle is written by a task of its own, so a put that is cancelled takes no neighbour with it;
-* where a bundle cannot be written each put tries alone, so nobody fails by the deadline of another;
-* a bundle is discarded only after every one of its puts has said that metadata will never name it.
+* a separate task writes each batch, so cancelling one put does not affect the others;
+* if a batch cannot be written, each put retries alone, so none fails because of another's deadline;
+* a shared block is discarded only after all its puts have confirmed that metadata will never refer to it.
 
-The puts hold room for their bytes while they wait (`dwd.objects.rooms`), which bounds all that is kept here.
+Waiting puts count against the memory budget (`dwd.objects.rooms`), which bounds all that is buffered here.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 WAIT_SECONDS_MAX = 0.05
-"""Puts wait no longer for the write before them, which may hang on a device."""
+"""The longest wait for the previous write, which may hang on a device."""
 
 _BUNDLES = metrics.counter(
     "dwd.objects.bundles", "Blocks written for several small objects at once", "{block}", needed_by=Audience.DEVELOPERS
@@ -41,7 +41,7 @@ _BUNDLED = metrics.counter(
 
 
 class Cohort(NamedTuple):
-    """Puts may share a bundle if they agree in all of this. `created` tells buckets of one name apart."""
+    """Puts with equal batch keys may share a block. `created` distinguishes buckets of the same name."""
 
     bucket: str
     created: int
@@ -51,13 +51,13 @@ class Cohort(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Seat:
-    """Where the bytes of a put begin in a written bundle, whose fragments name `key` as their owner."""
+    """The offset of one put in a written shared block, whose fragments name `key` as their owner."""
 
     stored: StoredBlock
     key: str
     start: int
     taken: set[int]
-    """The starts of all seats of the bundle that were not given up."""
+    """The offsets of all entries of the block that are still in use."""
 
 
 class _Put(NamedTuple):
@@ -85,7 +85,7 @@ class Bundler:
         self._gathered: dict[Cohort, _Gathered] = {}
 
     async def write(self, cohort: Cohort, key: str, data: Buffer, *, deadline: float) -> StoredBlock | Seat:
-        """Returns a block of the object's own or a seat in a bundle, both durable. Raises as `BlockStore.write`."""
+        """Returns a whole block or an entry in a shared one, both durable. Raises as `BlockStore.write` does."""
         if cohort in self._writing:
             with tracing.span("objects.bundle") as span:
                 put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
@@ -100,7 +100,7 @@ class Bundler:
             self._written(cohort)
 
     def give_up(self, seat: Seat) -> None:
-        """Notes that no command names the seat, now or later. The last one discards the bundle."""
+        """Notes that no command will ever refer to the entry. Giving up the last one discards the block."""
         seat.taken.discard(seat.start)
         if not seat.taken:
             self._blocks.discard((seat.stored,))
@@ -121,7 +121,7 @@ class Bundler:
         self._send(cohort)
 
     def _send(self, cohort: Cohort) -> None:
-        """Ends the waiting of all who have gathered."""
+        """Flushes the puts that are waiting."""
         gathered = self._gathered.pop(cohort, None)
         if gathered is None:
             return
@@ -159,9 +159,9 @@ class Bundler:
 
 
 def _pays(puts: list[_Put]) -> bool:
-    """Returns whether a bundle saves fragments.
+    """Returns whether a shared block saves fragments.
 
-    It saves none for two puts that would each be stored as copies, but are large enough together to be coded.
+    It saves none for two puts that would each be replicated, but together are large enough for erasure coding.
     """
     match [len(put.data) for put in puts]:
         case [one, other]:
@@ -171,7 +171,7 @@ def _pays(puts: list[_Put]) -> bool:
 
 
 def _leave_alone(puts: list[_Put]) -> None:
-    """Tells each put that got no seat to write a block of its own."""
+    """Tells each put that got no entry to write its own block."""
     for put in puts:
         if not put.seat.done():
             put.seat.set_result(None)

@@ -1,4 +1,4 @@
-"""Judges of buckets that have rules, each made when a write first wants it and kept until the rules change."""
+"""Caches the content validator of each bucket, from the first write until the rules change."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from dwd.objects.core.content_judge import Judge
 
 KEPT_MAX = 256
 DOCUMENTS_AT_ONCE = 4
-"""Read and held against schemas at a time: as values they take ten times the memory of their bytes."""
+"""Limits concurrent schema checks, since a parsed document takes ten times its size in memory."""
 
 
 @dataclass(slots=True)
 class Judges:
-    """Those of one node."""
+    """The content validators of one node."""
 
     documents: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(DOCUMENTS_AT_ONCE))
     _known: dict[tuple[str, Stamp], Judge] = field(default_factory=dict)

@@ -1,7 +1,7 @@
-"""The rules of buckets at work: whatever way an object takes into a bucket, it is judged by them.
+"""Enforces a bucket's content rules on every write path.
 
-Invariant: once a change of rules is acknowledged, nothing is stored that was judged by the earlier ones. Shards refuse
-who saw the bucket before, and who looks again and finds other rules gives up.
+Invariant: once a change of rules is acknowledged, nothing is stored that was validated by the earlier ones. Shards
+reject a request with a stale view of the bucket, and the request gives up if it then finds other rules.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from dwd.validation.sniffing import HEAD_BYTES
 
 
 async def judge_for(context: Context, row: BucketRow, *, deadline: float) -> Judge | None:
-    """None for a bucket without rules. Raises Unavailable while they are being changed."""
+    """Returns None for a bucket without rules. Raises Unavailable while they are being changed."""
     if not row.rules:
         return None
     judge = context.judges.known(row.name, row.rules)
@@ -45,7 +45,7 @@ async def judge_for(context: Context, row: BucketRow, *, deadline: float) -> Jud
 
 
 def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
-    """The bucket as it is now. Raises Unavailable where its rules changed since it was `seen`."""
+    """Returns the current bucket. Raises Unavailable if its rules have changed since it was `seen`."""
     if seen.rules != now.rules:
         raise changing(now.name)
     return now
@@ -54,7 +54,7 @@ def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
 async def judged(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, body: Body, *, deadline: float
 ) -> Body:
-    """`body`, which the rules of its bucket will judge while it is read. Raises what they say to key and headers."""
+    """Wraps `body` so that it is validated while it is read. Raises if the key or headers break a rule."""
     body = screened(context, row.name, key, headers, body)
     judge = await judge_for(context, row, deadline=deadline)
     if judge is None:
@@ -66,7 +66,7 @@ async def judged(
 async def judge_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
-    """Judge a copy by what is known of it; whether its bytes have to be looked at too, by `judged`."""
+    """Checks a copy's metadata, and returns whether its bytes must pass through `validated` too."""
     looked_at = is_screened(context, row.name, key, headers)
     judge = await judge_for(context, row, deadline=deadline)
     if judge is None:
@@ -77,7 +77,7 @@ async def judge_copy(
 
 
 class _JudgedBody:
-    """A body that is judged while it passes on its way: not more of it is held than the judgement needs."""
+    """A body that is validated as it streams. It buffers only what the checks need."""
 
     def __init__(self, context: Context, judge: Judge, headers: ObjectHeaders, body: Body) -> None:
         self._context, self._judge, self._headers, self._body = context, judge, headers, body
@@ -111,7 +111,7 @@ class _JudgedBody:
 
 
 async def judge_document(context: Context, judge: Judge, headers: ObjectHeaders, pieces: list[Buffer]) -> None:
-    """`pieces`: the whole object. Raises InvalidArgument objects.rule_broken."""
+    """Validates the whole object, given in `pieces`. Raises InvalidArgument objects.rule_broken."""
     if judge.schema is not None:
         async with context.judges.documents:
             await in_turns(judge.admit_document(headers, b"".join(pieces)))
@@ -120,7 +120,7 @@ async def judge_document(context: Context, judge: Judge, headers: ObjectHeaders,
 async def judge_upload(
     context: Context, judge: Judge, row: BucketRow, begun: UploadRow, size: int, first: int, *, deadline: float
 ) -> None:
-    """Judge the object that parts of the upload become: `size` bytes, of which those of the part `first` come first.
+    """Validates the object that an upload becomes. It has `size` bytes and begins with the part `first`.
 
     Raises InvalidArgument objects.rule_size, objects.rule_broken; NotFound objects.no_such_upload.
     """

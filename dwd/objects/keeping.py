@@ -38,7 +38,7 @@ def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
 
 
 def keeping_of(view: ControlView, bucket: BucketRow) -> Classification:
-    """Does as `classification_of`, and costs nothing for a bucket that cannot keep anything."""
+    """Works like `classification_of`, but costs nothing for a bucket that cannot retain anything."""
     return classification_of(view, bucket) if bucket.object_lock else UNCLASSIFIED
 
 
@@ -50,7 +50,7 @@ def retained(lock: Lock, until_unix_ms: int) -> Lock:
 
 
 def as_kept(classification: Classification, version: ObjectRow) -> ObjectRow:
-    """Returns the version with a lock that also says what its classes ask. Shards know only its own lock."""
+    """Returns the version with its lock extended as its data classes require. Shards know only its own lock."""
     if version.marker or not classification.keeps:
         return version
     classes = classification.of(version.key, decode_headers(version.headers).tags)
@@ -80,7 +80,7 @@ def require_not_kept(classification: Classification, version: ObjectRow, now_uni
 def require_class_kept(
     classification: Classification, caller: Caller, version: ObjectRow, changed: ObjectHeaders, now_unix_ms: int
 ) -> None:
-    """Judges new tags of a version. Raises PermissionDenied classification.lowering, and as `require_not_kept` does."""
+    """Checks new tags. Raises PermissionDenied classification.lowering, and as `require_deletable` does."""
     before = classification.of(version.key, decode_headers(version.headers).tags)
     after = classification.of(version.key, changed.tags)
     lost = tuple(one for one in classification.labels if one.data_class in before - after)

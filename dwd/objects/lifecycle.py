@@ -1,4 +1,4 @@
-"""What the lifecycle rules of a bucket say of an object, as clients are told it."""
+"""Computes the expiration date that clients are shown for an object."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from dwd.objects.values import ObjectInfo
 
 
 def expiry(context: Context, info: ObjectInfo) -> Due | None:
-    """Say when the object expires, by this node's copy of the rules. That may be a moment old: the header it is for
-    costs no round trip.
+    """Returns when the object expires. It uses this node's copy of the rules, which may be slightly stale, so that the
+    response header costs no round trip.
     """
     document = context.meta.view.documents(info.bucket).get(LIFECYCLE, b"")
     if not document:

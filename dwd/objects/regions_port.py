@@ -1,4 +1,4 @@
-"""What the object API needs of a federation. `dwd.geo.levels` and `dwd.strong` give it."""
+"""The ports through which the object API uses other regions. `dwd.geo.levels` and `dwd.strong` implement them."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ BORROWED = LogIndex(0)
 
 
 class Loan(Protocol):
-    """A version that another region has, and this one has not. Everything raises Unavailable when the lender is lost,
-    or has the version no more.
+    """Reads a version that only another region has. Every method raises Unavailable if that region is unreachable or no
+    longer has the version.
     """
 
     @property
@@ -59,7 +59,7 @@ class Loan(Protocol):
 
 
 class Lenders(Protocol):
-    """The regions that serve what this one lacks."""
+    """Finds versions that this region lacks in the other regions."""
 
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
@@ -185,7 +185,7 @@ class RegionsSocket:
 
 
 def plugged(port: P | None) -> P:
-    """Returns a port of the socket. Raises Unavailable while the node starts."""
+    """Returns one of the `RegionPorts`. Raises Unavailable while the node starts."""
     if port is None:
         raise Unavailable("geo.starting", "this node has no links to other regions yet", hint="try again")
     return port

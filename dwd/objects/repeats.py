@@ -1,4 +1,4 @@
-"""Requests that come again with the key their client gave them: they take effect once, and are answered as at first."""
+"""Idempotency keys: a retried request takes effect once, and gets its original response."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from dwd.meta.core.receipt import Receipt
 from dwd.objects.values import Caller
 
 Told = str | int | bytes | tuple[str, ...]
-"""What is written alike by every version of the daemon."""
+"""The types that every release serialises identically."""
 
 
 def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
-    """Return what a command of the request carries; None where its client gave no key. The key counts for one user and
-    one object of the bucket that has its name now; `request` is all that a repetition must say alike.
+    """Returns the deduplication token for a command, or None if the client gave no key. A key is scoped to one user and
+    one object of the bucket that now has this name. A retry must match everything in `request`.
     """
     if not idempotency_key:
         return None

@@ -1,7 +1,7 @@
-"""How many bytes of blocks this node's requests may have under way, and how downloads share what memory they get.
+"""Limits the block bytes that this node's requests have in flight, and shares memory among downloads.
 
-Counted are the bytes of the objects' blocks, not requests: eight blocks of 4 MiB fill the room that eighteen hundred of
-17 KiB fit into. All rooms give each request its turn (`dwd.runtime.budget`).
+Budgets count bytes, not requests: eight blocks of 4 MiB use as much as 1,800 of 17 KiB. Every budget serves requests in
+turn (`dwd.runtime.budget`).
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ encoded and sent, and two or three large ones saturate the devices.
 READING_BYTES_MAX = 32 * MIB
 """Bytes that one node fetches at a time, of all downloads: what a slow client has not taken is not counted."""
 OVERLOADED_BYTES = 8 * MIB
-"""What each of the two falls to while the processors cannot keep up."""
+"""The write and read budgets each shrink to this while the CPUs are overloaded."""
 HELD_BYTES_MAX = 96 * MIB
 """Bytes in memory for downloads, on one node: being fetched, or waiting for their clients."""
 NARROW_BYTES = 128 * KIB
-"""What a download may always fetch next, also when there is no room: so slow clients cost little and hold up nobody."""
+"""A download may fetch this much even without budget, so slow clients cost little and block nobody."""
 SPARE_SHARE = 8
 """A download may have an eighth of what is free, however many others there are."""
 PATIENCE_SECONDS = 0.1
-"""A download that has waited so long for room goes on without, in a narrow span."""
+"""After waiting this long for budget, a download goes on with NARROW_BYTES."""
 
 
 class Rooms:
-    """The rooms of one node. `writing` and `reading` are for bytes on their way, `held` for those and for what clients
-    have yet to take.
+    """The memory budgets of one node. `writing` and `reading` cover bytes in flight. `held` also covers those that
+    clients have yet to receive.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -65,11 +65,11 @@ class DownloadRoom:
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:
-        """Whether a span of the usual size needs not wait: only then one is fetched ahead of what is being sent."""
+        """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""
         return self.budget.free >= self.span_bytes()
 
     async def take(self, size: int, *, line: Hashable) -> Lease | None:
-        """Take room for a span; None: there is none, go on in a narrow one."""
+        """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""
         try:
             return await self.budget.take(size, deadline=self.budget.soon(PATIENCE_SECONDS), line=line)
         except Busy:

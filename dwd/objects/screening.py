@@ -1,4 +1,4 @@
-"""Passes what is written through the node's screen, whichever way it takes into a bucket."""
+"""Runs the node's data classification check (`Screen`) on every write path."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def screened(context: Context, bucket: str, key: str, headers: ObjectHeaders, bo
 
 
 def screened_part(context: Context, upload: UploadRow, body: Body) -> Body:
-    """Does as `screened`, for a part."""
+    """Works like `screened`, for a part."""
     if context.screen is None:
         return body
     headers = decode_headers(upload.headers)
@@ -53,7 +53,7 @@ async def screen_edges(
     *,
     deadline: float,
 ) -> None:
-    """Judges the places where the parts meet. An upload that is refused for them is aborted, so that nothing stays.
+    """Checks the boundaries between parts. An upload that fails is aborted, so that nothing of it stays.
 
     Raises PermissionDenied; NotFound objects.no_such_upload; InvalidArgument objects.customer_key_needed.
     """
@@ -75,9 +75,9 @@ async def screen_neighbours(
     *,
     deadline: float,
 ) -> None:
-    """Judges where parts with consecutive numbers meet, while the customer's key is at hand. Raises as `screen_edges`.
+    """Checks the boundaries of consecutive parts while the customer's key is available. Raises as `screen_edges`.
 
-    Call it after a part is committed. Then at least one of two parts that arrive together sees the other.
+    Call it after a part is committed. Then at least one of two concurrent parts sees the other.
     """
     read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 

@@ -1,1 +1,4 @@
-"""Buckets on other S3 servers: AWS, MinIO, SeaweedFS, another dwd. Import, mirrors and backups stand on it."""
+"""The client for other S3 servers (AWS, MinIO, SeaweedFS, another dwd), used by imports, mirrors and backups.
+
+Calls enter at `bucket.HttpBucket`, which implements `ports.RemoteBucket`.
+"""

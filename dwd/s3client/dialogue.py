@@ -1,7 +1,7 @@
-"""Requests to one bucket: signed, answered, repeated where that helps.
+"""Signs, sends and retries the requests to one bucket.
 
-A bucket may be in another region than told, and keys may run out: both are learnt from the refusal, and the request is
-made again. What is to be repeated must be repeatable: a body that streams is sent once, and its maker tries again.
+If an error shows that the bucket is in another region or that the credentials have expired, the request is corrected
+and sent again. A streaming body cannot be replayed: it is sent once, and the caller retries.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ ANSWER_BYTES_MAX = 16 * MIB
 SLOW_PHASES = 30
 """A slow request has this many times the usual time for its document."""
 DETOURS_MAX = 2
-"""How often one request may learn of another region, or of newer keys."""
+"""How often one request may be repeated for another region or newer credentials."""
 
 _SUCCESS = frozenset({200, 201, 204, 206})
 
@@ -48,14 +48,14 @@ _REQUESTS = metrics.counter(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """A whole answer. `headers` have lower-case names."""
+    """A complete response. `headers` have lower-case names."""
 
     headers: Mapping[str, str]
     document: bytes
 
 
 class Dialogue:
-    """With one bucket."""
+    """Executes requests against one bucket."""
 
     def __init__(self, server: Server, credentials: Credentials, place: Place, bucket: str) -> None:
         self._server = server
@@ -64,7 +64,7 @@ class Dialogue:
         self._signer = Signer(bucket)
 
     async def ask(self, request: Request) -> Answer:
-        """The answer; raises the error that stands in it."""
+        """Returns the response, or raises the error that it contains."""
 
         async def once() -> Answer:
             return await self._read(await self._asked(request), SLOW_PHASES if request.slow else 1)
@@ -76,19 +76,19 @@ class Dialogue:
         return _without_document(await self.ask(request))
 
     async def open(self, request: Request) -> aiohttp.ClientResponse:
-        """An answer whose body is still to be read; to be closed."""
+        """Returns a response with an unread body. The caller must close it."""
         return await self.insist(lambda: self._asked(request))
 
     async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
-        """As `command`, for a body that streams: sent once."""
+        """Works like `command`, but sends a streaming body and does not retry."""
         return _without_document(await self._read(await self._asked(request, body)))
 
     async def pause(self, failures: int) -> None:
-        """Before the next try after so many failures."""
+        """Waits before the next attempt, after that many failures."""
         await asyncio.sleep(pause_seconds(failures, self._server.rng))
 
     async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
-        """Repeats a call with pauses, for as long as its error is worth another try."""
+        """Repeats a call with back-off while its error is retryable."""
         failures = 0
         while True:
             try:
@@ -100,7 +100,7 @@ class Dialogue:
             await self.pause(failures)
 
     async def _asked(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
-        """Returns an answer of success. Raises what any other one says."""
+        """Returns a successful response. Raises the error of any other."""
         detours = 0
         while True:
             await self._server.breathe()
@@ -120,7 +120,7 @@ class Dialogue:
                 raise Unavailable("remote.moved", "the bucket is to be asked in another way", hint="try again")
 
     async def _learnt(self, refused: Refusal, keys: Keys) -> bool:
-        """Whether the request is worth repeating at once, for it will be made in another way."""
+        """Returns whether to retry at once, because the region or the credentials have changed."""
         if refused.region and refused.region != self._place.region:
             self._place = self._place.of_region(refused.region)
             return True
@@ -140,7 +140,7 @@ class Dialogue:
         return refused
 
     async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
-        """Raises the error that stands in an answer of 200."""
+        """Reads a response. Raises an error that is embedded in a 200 response."""
         document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
             raise malformed(f"over {ANSWER_BYTES_MAX} bytes long")

@@ -1,4 +1,4 @@
-"""The body of an upload on its way to a server: measured, digested, its errors kept apart from the connection's."""
+"""Streams an upload's body: counts and hashes it, and keeps its errors apart from those of the connection."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ class SentBody:
         return self._md5
 
     async def chunks(self) -> AsyncIterator[Buffer]:
-        """The body as it comes, the last piece once it proved right: a server stores an object when its last byte is
-        there. Raises what the body raises, and Corrupt where it is shorter or longer than it said.
+        """Yields the body, but holds the last chunk back until it is verified, since the last byte makes a server store
+        the object. Raises what the body raises, and Corrupt if its length is not as declared.
         """
         held: Buffer = b""
         try:

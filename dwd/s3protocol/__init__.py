@@ -1,1 +1,4 @@
-"""What both ends of S3 compute alike, server and client: signatures, checksums, dates, documents. All of it is pure."""
+"""Pure functions that the S3 server and client share: signatures, checksums, dates and XML.
+
+There is no single entry point: callers import the module that they need.
+"""

@@ -25,7 +25,7 @@ UNFOUNDED = "the disks of the region are older than the pact, and its objects di
 
 
 class Assembly:
-    """Reaches the voters of a pact, and remembers which of them answer first."""
+    """Calls the voters of a strong bucket, and remembers which of them answer first."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
@@ -64,7 +64,7 @@ class Assembly:
         return sorted(others, key=lambda region: -self._counted.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
-        """Returns the shard that keeps this region's marks of the pact."""
+        """Returns the shard that stores this region's `PactMarks` for the bucket."""
         return self._view.group_of(pact.bucket, "")
 
     async def mark(self, pact: Pact, mark: PactMark) -> int:
@@ -78,7 +78,7 @@ class Assembly:
         return await self._meta.read_key(pact.bucket, "", query, deadline=self.soon())
 
     async def is_founded(self, pact: Pact) -> bool:
-        """Returns whether this holder has the objects from before the pact, which no vote tells of."""
+        """Returns whether this holder has the objects from before the bucket became strong, which have no votes."""
         if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
             eras = {one.era for one in self.federation().charter.pacts}
             self._recounts = {era: mark for era, mark in self._recounts.items() if era in eras}

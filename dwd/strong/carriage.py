@@ -1,4 +1,4 @@
-"""Moves the bytes behind decrees, with the couriers of `dwd.geo`: a draft to a second region, a chosen one here."""
+"""Transfers the data of strong writes with `ObjectReplicator`: a draft to a second region, a chosen value here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.strong.messages import AskMemory
 
 HEAD_START_SECONDS = 2.0
 WATCH_SECONDS = 1.0
-"""How often a region is asked for a sign of life while bytes travel, since those may rightly take long."""
+"""The interval of liveness checks during a transfer, which may legitimately take long."""
 DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
 """A turn is deferred while the feed, or another request, is ahead with the same bytes."""
 
@@ -38,7 +38,7 @@ class Carriage:
         self._meta, self._assembly, self._links, self._sender = meta, assembly, links, sender
 
     async def secure(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
-        """Returns once enough regions have the draft, or it has had its verdict. Raises Unavailable geo.no_quorum."""
+        """Returns once enough regions have the draft, or it has been decided. Raises Unavailable geo.no_quorum."""
         assembly, slot = self._assembly, Slot(key=key, name=draft_name(draft))
 
         async def send(region: Region) -> None:
@@ -55,8 +55,8 @@ class Carriage:
             )
 
     async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
-        """Returns once clients here see the decree or a later one. Raises Unavailable geo.bytes_away, whose field
-        `lost` says that every region which is left has answered.
+        """Returns once clients here see the chosen value or a later one. Raises Unavailable geo.bytes_away, whose field
+        `lost` means that every remaining region has answered.
         """
         assembly, lacking = self._assembly, []
 

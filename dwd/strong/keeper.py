@@ -21,13 +21,13 @@ from dwd.strong.switch import Switch
 from dwd.strong.unused_votes import UnusedVotes
 
 DRAFT_MS_MAX = 6 * 3_600_000
-"""A draft without a verdict is withdrawn after so long. That takes a vote, so a wrong clock can only fail a write."""
+"""An undecided draft is withdrawn after this long. That takes a vote, so a wrong clock can only fail a write."""
 CHORE_SECONDS = 60.0
 CHORES_AT_ONCE = 8
 
 
 class Keeper:
-    """Implements `Worker`. The leader of control follows pacts and their news; leaders of shards tidy their own."""
+    """Implements `Worker`. The control group's leader follows configs and new votes; shard leaders clean up."""
 
     name = "strong.keep"
     idle_seconds = 10.0

@@ -1,12 +1,12 @@
-"""Keeps a region from voting while it may have forgotten votes, and relearns them from the other voters.
+"""Keeps a region from voting while it may have lost votes, and recovers them from the other voters.
 
 Old disks look like good ones, so only a running process can know that nothing was lost.
 
 Invariants:
-* a node is sure of a pact once it has relearned, or a sure node of its region has vouched since it started;
-* every other holder gives up its counts under way before any vote is copied. So a majority that includes a forgotten
-  vote was complete by then, and another of its voters tells of it;
-* a voter tells what it has even while it is unsure, so regions that start together do not wait for each other.
+* a node is sure of a bucket's votes once it has relearned, or a sure node of its region has vouched since it started;
+* every other holder aborts its running vote counts before any vote is copied. So a majority that includes a lost
+  vote was complete by then, and another of its voters reports it;
+* a voter reports what it has even while it is unsure, so regions that start together do not wait for each other.
 Source: Michael et al. 2017, "Recovering shared objects without stable storage".
 Hazard: a vote is lost if all who cast it go back to old disks before one of them has relearned.
 """
@@ -44,7 +44,7 @@ _log = structlog.get_logger("dwd.strong")
 
 @dataclass(slots=True, kw_only=True)
 class _Recall:
-    """How far this process has come with one pact. None of it may outlive the process."""
+    """The recovery progress for one strong bucket. None of it may outlive the process."""
 
     sure: bool = False
     doubted: int = 0

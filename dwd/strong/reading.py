@@ -97,7 +97,7 @@ class Reading:
         return news[-1].key if len(news) == NEWS_MAX else "", not left.news
 
     async def _has_not_begun(self, pact: Pact) -> bool:
-        """Returns whether the pact still waits for this region, so that it is active nowhere."""
+        """Returns whether the bucket's config still waits for this region, so that it is active nowhere."""
         return pact.state is PactState.OPENING and not await self._assembly.is_founded(pact)
 
     async def _unshown(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:

@@ -1,6 +1,6 @@
-"""A write into a strong bucket: a draft here, its bytes in a second region, then the vote.
+"""Writes to a strong bucket: stores a draft here, copies its bytes to a second region, then runs the vote.
 
-Invariant: a draft is put to the vote only when its bytes are safe. So whoever finds its decree can finish the write.
+Invariant: a draft is proposed only once its bytes are safe. So whoever finds the accepted value can finish the write.
 """
 
 from __future__ import annotations
@@ -105,7 +105,7 @@ class Writing:
     async def _move(
         self, pact: Pact, row: BucketRow, key: str, motion: Motion, *, resumable: bool, deadline: float
     ) -> bool:
-        """Returns whether there was an object before. Other requests may be moving a `resumable` draft too."""
+        """Returns whether an object existed before. Other requests may be proposing a `resumable` draft too."""
         moved = asyncio.Event()
         try:
             fate = await self._fate(pact, row, key, motion, moved, resumable=resumable, deadline=deadline)

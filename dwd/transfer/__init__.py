@@ -1,1 +1,1 @@
-"""Objects on their way between buckets of different clusters: import, and mirrors that are kept up to date."""
+"""Imports, copies and mirrors buckets. Jobs enter at `import_job`, `copy_job` and `mirror_job`, and run a `sweep`."""

@@ -1,4 +1,4 @@
-"""The keys of a bucket that lie below a prefix, as a bucket of their own: a copy can then change the prefix."""
+"""Presents the keys below a prefix as a separate bucket, so that a copy can change the prefix."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The job `bucket.copy`: objects go from one place in this cluster to another, as an import brings them.
+"""The job `bucket.copy` copies objects between two locations in this cluster, in the same way as an import.
 
-A place is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the key `TO_PREFIX + rest`.
+A location is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the key `TO_PREFIX + rest`.
 """
 
 from __future__ import annotations

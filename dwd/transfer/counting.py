@@ -1,4 +1,4 @@
-"""How much there is to copy: found out before a job begins where that is soon done, else as its first step."""
+"""Counts what there is to copy: while planning if that is quick, otherwise as the job's first step."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PLANNED_PAGES_MAX = 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Count:
-    """Of the objects up to `after`; `whole`: that is all."""
+    """The totals of the objects up to `after`. They are complete if `whole` is set."""
 
     objects: int = 0
     bytes: int = 0
@@ -28,7 +28,7 @@ class Count:
 
 
 async def count_some(bucket: RemoteBucket, prefix: str) -> Count:
-    """As far as PLANNED_PAGES_MAX pages go."""
+    """Counts at most PLANNED_PAGES_MAX pages."""
     found, pages_read = Count(), 0
     async with aclosing(bucket.pages(prefix=prefix)) as pages:
         async for page in pages:
@@ -40,7 +40,7 @@ async def count_some(bucket: RemoteBucket, prefix: str) -> Count:
 
 
 async def count_all(job: RunningJob, bucket: RemoteBucket, prefix: str) -> None:
-    """A job's step: its total, from where an earlier runner was."""
+    """Counts the job's total as one of its steps, resuming where an earlier runner stopped."""
     found = Count(**json.loads(job.cursor)) if job.cursor else Count()
     async with aclosing(bucket.pages(prefix=prefix, after=found.after)) as pages:
         async for page in pages:

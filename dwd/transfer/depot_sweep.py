@@ -1,9 +1,9 @@
-"""Finds what lies in depots and belongs to nothing: blocks that were stored there, and whose rows never came to name
-them, because a node died in between.
+"""Deletes orphans from remote tiers: blocks that were stored there, but never entered the metadata because a node died
+in between.
 
-Once a day the leader of control lists each depot. What no shard has in two passes that lie the grace of orphans apart
-is deleted: a block so old can be named for the first time no more (dwd.meta.core.shard.blocks). Another leader begins
-anew.
+Once a day the leader of the control group lists each tier. A block is deleted if no shard has it in two passes that are
+the orphan grace period apart. A block that old can no longer get its first reference (dwd.meta.core.shard.blocks). A
+new leader starts over.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ from dwd.transfer.depots import RemoteDepots
 
 PASS_SECONDS = ORPHAN_GRACE_SECONDS + 60.0
 AGAIN_SECONDS = 3600.0
-"""After a page that failed."""
+"""The delay before a failed page is retried."""
 CALL_SECONDS = 10.0
 NOTED_MAX = 100_000
-"""Blocks that belonged to nothing once; the others wait for the next pass."""
+"""The most suspected orphans that are remembered. The others wait for the next pass."""
 _NAME = re.compile(r"[0-9a-f]{32}")
 _REMOVED = metrics.counter(
     "dwd.depots.orphans",
@@ -55,7 +55,7 @@ class DepotSweep:
         """When (monotonic seconds) a block was found to belong to nothing first."""
 
     async def work(self) -> Progress:
-        """One page of one depot."""
+        """Sweeps one page of one tier."""
         if not self._meta.leads(CONTROL_GROUP):
             self._next_at, self._after, self._disowned = {}, {}, {}
             return Progress.IDLE
@@ -70,7 +70,7 @@ class DepotSweep:
         return Progress.IDLE
 
     async def _page(self, scheme: str) -> bool:
-        """True: there may be more behind it."""
+        """Returns whether more pages may follow."""
         after = self._after.get(scheme, "")
         names = await self._depots.names(scheme, after)
         if not names or names[-1] <= after:
@@ -84,7 +84,7 @@ class DepotSweep:
         return True
 
     async def _sweep(self, scheme: str, names: Sequence[str]) -> None:
-        """Delete those of at most QUERY_PAGE_MAX blocks that have belonged to nothing for long enough."""
+        """Checks at most QUERY_PAGE_MAX blocks, and deletes those that have been orphans for long enough."""
         orphans = await self._orphans(names)
         if orphans:
             left = await self._depots.remove(scheme, orphans)

@@ -1,8 +1,8 @@
-"""Depots on the servers that control knows: each block is an object there, PREFIX/CLUSTER/BLOCK, sealed.
+"""Remote tiers on registered S3 servers. Each block is one encrypted object there, named PREFIX/CLUSTER/BLOCK.
 
-A block is sealed whatever its object's bucket says of encryption, in the records of `dwd.objects.core.records`, under a
-key made from the bucket's and the block's id. So a range opens only its records, bytes that were changed there do not
-open, and nobody there learns more than lengths. A block gets a new id each time it is stored, so no key seals twice.
+Blocks are always encrypted, in the records of `dwd.objects.core.records`, with a key derived from the bucket's key and
+the block id. So a range read decrypts only its records, tampering is detected, and the remote learns only lengths. A
+block gets a new id each time it is stored, so no key is used twice.
 """
 
 from __future__ import annotations
@@ -36,21 +36,20 @@ from dwd.transfer.finding import first_page
 from dwd.transfer.remotes import Remotes
 
 CALL_SECONDS_MAX = 20.0
-"""Then a client is told that the remote is away, while it still listens; what waits behind a write or deletion goes on.
-"""
+"""Clients learn that the remote is down before they time out, and work behind a write or deletion goes on."""
 LIST_SECONDS_MAX = 60.0
 REST_SECONDS_MIN = 15.0
 REST_SECONDS_MAX = 600.0
-"""How long a depot that failed is neither written to nor asked to delete; doubles from one to the other."""
+"""The longest back-off from writes and deletions after a tier has failed. It doubles up to this."""
 CHECKED = "check"
-"""The name of the object that shows whether a depot can be used."""
+"""The name of the object that tests whether a tier is usable."""
 _GONE = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
-"""What a server says that has lost a block, or some of it."""
+"""The errors of a server that has lost all or part of a block."""
 _log = structlog.get_logger("dwd.transfer")
 
 
 class RemoteDepots:
-    """Implements `dwd.blocks.depots.Depots`. One a node."""
+    """Implements `dwd.blocks.depots.Depots`. Each node has one."""
 
     def __init__(
         self, *, remotes: Remotes, meta: MetaClient, keys: ObjectKeys, cluster: ClusterId, clock: Clock
@@ -63,19 +62,19 @@ class RemoteDepots:
         """By scheme: until when (monotonic seconds), and for how long that was."""
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
-        """See Depots."""
+        """Encrypts a block and stores it in its tier."""
         depot = self.find(stored.profile)
         if self._rests(stored.profile):
             raise Unavailable(AWAY, f"remote {depot.remote} failed lately, and is left alone for a while")
         # This node's copy of control may still have the key of an earlier bucket of that name. Whoever stores a block
-        # anew read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
+        # again read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
         sealed = await asyncio.to_thread(self._seal(stored, owner, bucket).seal, [data])
         async with self._changing(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
             await self._put(await self._bucket(depot), self.key(depot, stored.block.hex()), sealed)
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
-        """See Depots."""
+        """Reads and decrypts a range of a block."""
         deleted = self._deleted_keys.rows(owner.bucket)  # a backup also reads the blocks of deleted buckets
         depot = self.find(stored.profile)
         seal = self._seal(stored, owner, self._meta.view.bucket(owner.bucket) or next(deleted, None))
@@ -97,7 +96,7 @@ class RemoteDepots:
         raise _lost(depot, stored, "it was changed there")
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
-        """See Depots."""
+        """Deletes blocks from their tiers."""
         gone: set[BlockId] = set()
         for scheme in sorted({stored.profile for stored in blocks}):
             there = {stored.block.hex(): stored.block for stored in blocks if stored.profile == scheme}
@@ -112,7 +111,7 @@ class RemoteDepots:
         return frozenset(gone)
 
     async def remove(self, scheme: str, names: Sequence[str]) -> frozenset[str]:
-        """Delete these objects of the depot, at most 1,000. Those that are still there. Raises Unavailable AWAY."""
+        """Deletes up to 1,000 objects from the tier, and returns those that remain. Raises Unavailable AWAY."""
         depot = self.find(scheme)
         keys = {self.key(depot, name): name for name in names}
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
@@ -126,7 +125,7 @@ class RemoteDepots:
         return frozenset(keys[one.key] for one in left)
 
     async def names(self, scheme: str, after: str) -> tuple[str, ...]:
-        """What this cluster has there after the name `after`, a page of it. Raises Unavailable AWAY."""
+        """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY."""
         depot = self.find(scheme)
         prefix = self.key(depot, "")
         async with self._asking(depot, self._clock.monotonic() + LIST_SECONDS_MAX):
@@ -134,7 +133,7 @@ class RemoteDepots:
         return tuple(one.key.removeprefix(prefix) for one in page)
 
     async def check(self, depot: Depot, *, deadline: float) -> None:
-        """Whether blocks can be stored, read and deleted there. Raises what stands in the way."""
+        """Raises unless blocks can be stored, read and deleted in the tier."""
         bucket, key = await self._bucket(depot), self.key(depot, CHECKED)
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
@@ -158,14 +157,14 @@ class RemoteDepots:
         return depot
 
     def key(self, depot: Depot, name: str) -> str:
-        """Of the object of that name: clusters that share a depot do not see each other's."""
+        """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
         return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
 
     async def _bucket(self, depot: Depot) -> RemoteBucket:
         return await self._remotes.bucket(depot.remote, depot.bucket)
 
     async def _sealed(self, depot: Depot, stored: StoredBlock, wanted: ByteRange) -> bytearray:
-        """These bytes of the object that the block is there. Raises Corrupt LOST."""
+        """Reads a range of the encrypted block. Raises Corrupt LOST."""
         try:
             return await _content(await self._bucket(depot), self.key(depot, stored.block.hex()), wanted)
         except DwError as error:
@@ -192,7 +191,7 @@ class RemoteDepots:
 
     @asynccontextmanager
     async def _changing(self, depot: Depot, deadline: float) -> AsyncIterator[None]:
-        """As `_asking`, and the depot rests after a failure."""
+        """Works like `_asking`, and backs off from the tier after a failure."""
         _, rested = self.resting.get(depot.scheme, (0.0, 0.0))
         try:
             async with self._asking(depot, deadline):
@@ -205,7 +204,7 @@ class RemoteDepots:
 
     @asynccontextmanager
     async def _asking(self, depot: Depot, deadline: float) -> AsyncIterator[None]:
-        """Whatever goes wrong there is a reason to try again, but for a block that is lost."""
+        """Makes every error of the remote retryable, except for a lost block."""
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
                 yield

@@ -1,4 +1,4 @@
-"""Finding the objects of one bucket in another."""
+"""Looks up the objects of one bucket in another."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.s3client.core.features import is_probe
 from dwd.s3client.ports import RemoteBucket, RemoteObject
 
 PAGES_MAX = 3
-"""Pages that are read to match one of the other side; what they do not show is asked for by name."""
+"""The most pages read to match one page of the other side. The remaining keys are looked up one by one."""
 ASKED_AT_ONCE = 16
 
 
@@ -27,10 +27,10 @@ async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[
 async def matches(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], *, prefix: str, after: str
 ) -> dict[str, RemoteObject]:
-    """What `bucket` has of the keys of `wanted`, which begin with `prefix` and lie behind `after`, by key.
+    """Returns, by key, the `wanted` objects that `bucket` has. Their keys begin with `prefix` and follow `after`.
 
-    Two listings in the order of keys go side by side. Where either has another order, or the bucket has much that is
-    not wanted, the rest is asked for by name.
+    It merges two sorted listings. If either has another order, or the bucket has many other keys, the rest is looked up
+    one by one.
     """
     found: dict[str, RemoteObject] = {}
     covered = await _read_along(bucket, wanted, found, prefix=prefix, after=after)
@@ -48,7 +48,7 @@ async def matches(
 async def _read_along(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], found: dict[str, RemoteObject], *, prefix: str, after: str
 ) -> bytes | None:
-    """Put into `found` what a listing shows; up to which key it shows all there is, or None if it ended."""
+    """Adds listed objects to `found`. Returns the key up to which the listing is complete, or None if it ended."""
     last, names = wanted[-1].key.encode(), {one.key for one in wanted}
     if not _is_ordered(wanted, after.encode()):
         return b""

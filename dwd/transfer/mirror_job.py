@@ -1,8 +1,8 @@
-"""The job `bucket.mirror`: one bucket is kept as another one is, until an operator cancels it.
+"""The job `bucket.mirror` keeps one bucket in sync with another until an operator cancels it.
 
-It looks again every so often: copies what differs, then deletes what the source no longer has, if that is wanted.
-Trouble of any kind is waited out: it shows as the blocker and as a lag that grows, and no mirror ends by itself. It
-goes either way: into this cluster, or out of it.
+It periodically copies what differs, and then optionally deletes what the source no longer has. It retries after any
+error, which shows as the job's blocker and as growing lag. A mirror never ends by itself. It can copy into this cluster
+or out of it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.transfer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wish:
-    """What a mirror is to do. `outward`: from this cluster to the remote."""
+    """The arguments of a mirror. `outward` means from this cluster to the remote."""
 
     between: Between
     outward: bool

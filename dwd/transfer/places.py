@@ -1,4 +1,4 @@
-"""The two buckets of a transfer, from the arguments of its job: one of this cluster, one on a remote."""
+"""Parses and opens the two buckets of a transfer: one in this cluster and one on a remote."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NAMES = frozenset({"remote", "there", "prefix", "here", "rate"})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Between:
-    """`there` is the bucket on the remote, `here` that of this cluster. `rate` is in bytes a second, 0: as it comes."""
+    """`there` is the remote bucket and `here` the local one. `rate` is in bytes per second, or 0 for no limit."""
 
     remote: str
     there: str
@@ -32,12 +32,12 @@ class Between:
 
     @property
     def url(self) -> str:
-        """The place on the remote, as people write it."""
+        """Returns the remote location as users write it."""
         return f"s3://{self.there}/{self.prefix}".rstrip("/") + f" on {self.remote}"
 
 
 def read_between(kind: str, arguments: Mapping[str, str], more: frozenset[str] = frozenset()) -> Between:
-    """`more`: other arguments that the kind takes. Raises InvalidArgument."""
+    """Parses job arguments. `more` names the others that the kind accepts. Raises InvalidArgument."""
     unknown = set(arguments) - NAMES - more
     missing = [name for name in ("remote", "there", "here") if not arguments.get(name)]
     if unknown or missing:
@@ -65,7 +65,7 @@ class Places:
         return await self._remotes.bucket(between.remote, between.there)
 
     async def here(self, between: Between) -> RemoteBucket:
-        """Raises NotFound for a bucket that there is not."""
+        """Raises NotFound if the bucket does not exist."""
         return await self.own(between.here)
 
     async def own(self, bucket: str, root: str = "") -> RemoteBucket:

@@ -1,7 +1,7 @@
 """Deletes from a mirror what its source no longer has.
 
-Invariants: nothing is deleted that the source was not asked for by name a moment before, and that is still what was
-listed; and nothing at all while the source is empty, which is more often a mistake than a wish.
+Invariants: an object is deleted only if its key was just looked up in the source, and it is unchanged since it was
+listed. Nothing is deleted while the source is empty, since that is usually a mistake.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dwd.transfer.finding import ASKED_AT_ONCE, first_page, matches
 async def prune(
     source: RemoteBucket, target: RemoteBucket, tally: Tally, *, prefix: str, alive: Callable[[], Awaitable[None]]
 ) -> Tally:
-    """Returns the tally with what was deleted, and what could not be. `alive` is awaited after each page.
+    """Returns the progress with the deletions and failures added. `alive` is awaited after each page.
 
     Raises SafetyRefused transfer.empty_source.
     """

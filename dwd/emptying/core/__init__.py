@@ -1,1 +1,1 @@
-"""What a job that empties is asked for and how far it is, without I/O."""
+"""The arguments and the progress of a bulk deletion, without I/O."""

@@ -1,4 +1,4 @@
-"""What is to be deleted, read from the arguments of a job."""
+"""Parses the arguments of a bulk deletion job."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Verdicts on regions, and what failovers do to the charter. Nothing here does I/O."""
+"""Computes region health, and how failovers change the federation config. Nothing here does I/O."""

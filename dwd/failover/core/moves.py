@@ -1,10 +1,10 @@
-"""What failovers do to a charter.
+"""The state transitions that failovers make in the federation config.
 
     ACTIVE --begin--> DRAINING --switch, cancel, reopen--> ACTIVE
     any    --fence--> FENCED   --readmit-----------------> ACTIVE
 
 Invariants:
-* each move may be made twice or late: the record of its failover says whether it is still due;
+* each transition may be applied twice or late: the record of its failover says whether it is still due;
 * a source is closed for as long as its record is RUNNING, and at most one record is;
 * some region always takes writes.
 """

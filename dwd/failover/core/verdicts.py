@@ -1,4 +1,4 @@
-"""The health of each region and the kind of a partition, from the matrix of who hears whom."""
+"""Derives each region's health, and the kind of network partition, from the reachability matrix."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LAG_MS_MAX = 60_000
 
 
 class Health(StrEnum):
-    """What the other regions make of one."""
+    """The health of a region as the others see it."""
 
     HEALTHY = "healthy"
     DEGRADED = "degraded"
@@ -68,7 +68,7 @@ class Matrix:
         return {number: one for number, one in found.items() if one is not None}
 
     def health(self, region: Region) -> tuple[Health, list[str]]:
-        """Returns the verdict, and a sentence for each thing that is wrong."""
+        """Returns the region's health, and a sentence for each problem."""
         seen = self.observations(region)
         if not seen and len(self.names) > 1:
             return Health.UNKNOWN, ["no other region reports on it"]

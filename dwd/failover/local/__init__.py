@@ -1,1 +1,1 @@
-"""Failover inside a region: of the leader of a group, of a node, of a zone."""
+"""Failover inside a region. Jobs enter at `leader` for a Raft leader, and at `domain` for a node or a zone."""

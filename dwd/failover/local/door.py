@@ -11,7 +11,7 @@ from dwd.meta.core.control.queries import Topology
 
 
 class Door:
-    """Every request asks it, so it looks anew only when control has changed."""
+    """Every request reads this state, so it is recomputed only when the control group's state changes."""
 
     def __init__(self, node: NodeId, topology: Callable[[], Topology | None]) -> None:
         self._node, self._topology = node, topology
@@ -21,7 +21,7 @@ class Door:
         self._counters: list[Callable[[], int]] = []
 
     def admission(self) -> Admission:
-        """It stays what it was while there is no copy of control."""
+        """Returns how clients are admitted. That is unchanged while this node has no copy of the control state."""
         topology = self._topology()
         if topology is not None and topology is not self._seen:
             own = absences(topology, AbsenceKind.FAILOVER).get(self._node)
@@ -32,11 +32,11 @@ class Door:
         return self._admission if self._admission is Admission.CLOSED else self._stopping or self._admission
 
     def stop(self, admission: Admission) -> None:
-        """Says how clients are met from now on, since the daemon is stopping."""
+        """Sets how clients are treated from now on, since the daemon is stopping."""
         self._stopping = admission
 
     def why_not_ready(self) -> str:
-        """Is the check of readiness by which load balancers learn of a failover or a stop."""
+        """Implements the readiness check from which load balancers learn of a failover or a stop."""
         if self._stopping is not None:
             return "this node is stopping"
         if self.admission() is Admission.OPEN:

@@ -50,7 +50,7 @@ class Handing:
         return takers_of(self._meta.view.topology())
 
     def willing(self) -> frozenset[NodeId]:
-        """Returns the takers that the balancer would leave a group with."""
+        """Returns the eligible nodes that the balancer would leave a group with."""
         return self.takers() - not_leading(self._meta.view.topology(), self._clock.unix_ms())
 
     async def away(self, job: RunningJob, going: Collection[NodeId]) -> None:
@@ -83,7 +83,7 @@ class Handing:
                 await job.wait(POLL_SECONDS)
 
     async def _round(self, job: RunningJob, moves: Sequence[Move]) -> list[GroupId]:
-        """Returns the groups that moved. Control goes last and alone, so that no other measure includes its pause."""
+        """Returns the groups that moved. The control group goes last and alone, so its pause skews no timing."""
         took: dict[Move, float] = {}
         shards = iter([move for move in moves if move.group != CONTROL_GROUP])
 

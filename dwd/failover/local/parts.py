@@ -1,4 +1,4 @@
-"""What the kinds of failover inside a region are made of."""
+"""The dependencies and steps that the failover jobs inside a region share."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class LocalParts:
         self.history.require_none_running(kind, arguments)
 
     async def fresh_topology(self) -> Topology:
-        """Asks control itself: this node's copy may be behind what an earlier runner did."""
+        """Reads from the control group, since this node's copy may lack what an earlier runner did."""
         survey = self.assessor.survey
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
 

@@ -1,1 +1,1 @@
-"""What a failover asks of other nodes, over gRPC."""
+"""The gRPC calls that a failover makes to other nodes."""

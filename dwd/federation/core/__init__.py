@@ -1,1 +1,1 @@
-"""What a federation decides, without I/O."""
+"""The rules for changing the federation config, without I/O."""

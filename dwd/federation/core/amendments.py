@@ -1,4 +1,4 @@
-"""Changes of a charter. Each returns the charter as it is where that says so already: a change may be tried twice."""
+"""Changes to the federation config. Each is idempotent, since it may be tried twice."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def check_endpoints(endpoints: tuple[str, ...]) -> None:
 
 
 def with_region(charter: Charter, region: Region) -> Charter:
-    """Returns the charter with this region in place of the one of its number. Raises InvalidArgument."""
+    """Returns the config with this region replacing the one of the same number. Raises InvalidArgument."""
     REGION_NAME.check(region.name)
     if region.s3_url:
         S3_URL.check(region.s3_url)
@@ -117,9 +117,9 @@ def admit(
 
 
 def secede(federation: Federation) -> Charter:
-    """Returns the charter under which a removed region goes on alone. Raises Conflict.
+    """Returns the config under which a removed region goes on alone. Raises Conflict.
 
-    It has a new identity, so that no former member takes it for news. All keep their numbers, which stand in the dots.
+    It has a new identity, so no former member takes it for an update. Regions keep their numbers, which dots contain.
     """
     own, charter = federation.own, federation.charter
     if not federation.others():

@@ -1,6 +1,6 @@
-"""The roster is the part of a charter that says who gets objects and accounts. A witness has no say over it.
+"""The data-region list: the part of the federation config that says who gets objects and accounts.
 
-Source: docs/adr/0051-a-witness-has-no-say-over-the-roster.md.
+A witness cannot change it. Source: docs/adr/0051-a-witness-has-no-say-over-the-roster.md.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ UNVOUCHED = "federation.unvouched"
 
 
 def roster_of(charter: Charter) -> str:
-    """Returns a fingerprint of the charter's roster. A new field of regions belongs to it unless `_entry` drops it."""
+    """Returns a fingerprint of the data-region list. It covers any new field of regions unless `_entry` drops it."""
     roster = (charter.identity, charter.roster_revision, charter.invitations, tuple(map(_entry, charter.regions)))
     return hashlib.sha256(repr((roster, _pacts(charter))).encode()).hexdigest()[:32]
 
@@ -29,7 +29,7 @@ def successor(base: Charter, amended: Charter) -> Charter:
 
 
 def unvouched(witness: Region, known: Charter, told: Charter) -> Unavailable:
-    """Returns the refusal of a roster that only a witness tells of."""
+    """Returns the error for a data-region list that only a witness reports."""
     entries = {_entry(one) for one in known.regions} ^ {_entry(one) for one in told.regions}
     invited = set(known.invitations) ^ set(told.invitations)
     names = sorted({region.name for region, _ in entries} | {one.name for one in invited})
@@ -43,7 +43,7 @@ def unvouched(witness: Region, known: Charter, told: Charter) -> Unavailable:
 
 
 def _pacts(charter: Charter) -> list[Pact]:
-    """Returns the pacts without their states. Their holders are sent objects, and their witnesses keys."""
+    """Returns the strong-bucket configs without their states. Their holders get objects, and their witnesses keys."""
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 
 

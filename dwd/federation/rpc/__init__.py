@@ -1,1 +1,1 @@
-"""Regions on the wire: gRPC under mutual TLS, on a listener of its own."""
+"""The transport between regions: gRPC with mutual TLS, on a separate listener."""

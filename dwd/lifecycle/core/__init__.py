@@ -1,1 +1,1 @@
-"""When a bucket is walked over, and what is looked at on the way."""
+"""Decides, without I/O, when a bucket is scanned and which key ranges the scan covers."""

@@ -1,4 +1,4 @@
-"""Lifecycle rules in words, for operators."""
+"""Describes lifecycle rules for operators."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.s3protocol.dates import iso_date
 
 
 def words_of(rule: Rule) -> str:
-    """One sentence: what it is for, and what becomes of it."""
+    """Returns one sentence that says which objects the rule matches and what it does to them."""
     return f"{_which(rule.filter)}: {'; '.join(_actions(rule))}"
 
 

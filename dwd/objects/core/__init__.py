@@ -1,1 +1,1 @@
-"""What objects decide without I/O: how bytes are cut, headers kept, checksums put together."""
+"""Object logic without I/O: chunking, compression, encryption, headers, checksums and bucket rules."""

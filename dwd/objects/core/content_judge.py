@@ -1,7 +1,7 @@
-"""Judging what is to be stored by the rules of its bucket.
+"""Validates a new object against the content rules of its bucket.
 
-A key and what is declared are judged before a byte is taken, a size as soon as it is known, what the bytes are by the
-first of them, and a document once it is whole.
+The key and headers are checked before any byte is read, and the size as soon as it is known. The content type is
+detected from the first bytes, and a document is checked once it is complete.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from dwd.validation.patterns import Pattern
 from dwd.validation.sniffing import HEAD_BYTES, PACKED, goes_with, sniffed
 
 DOCUMENT_BYTES_MAX = 1 * MIB
-"""Of what is held against a schema: it is read whole, and may be packed smaller."""
+"""The largest document that is checked against a schema. It is read whole, and may arrive compressed."""
 ENCODINGS = ("", "identity", "gzip")
-"""Under which bytes can be looked at."""
+"""The content encodings that can be inspected."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Judge:
-    """The rules of one bucket, ready to be used."""
+    """The compiled content rules of one bucket."""
 
     rules: ContentRules
     key: Pattern | None = None
@@ -40,18 +40,18 @@ class Judge:
 
     @property
     def looks_inside(self) -> bool:
-        """Whether the bytes themselves are judged, and not only their number."""
+        """Returns whether the rules check the content, and not only its size."""
         return bool(self.rules.types) or self.schema is not None
 
     @property
     def bytes_max(self) -> int:
-        """What an object may have; 0: as much as it likes."""
+        """Returns the largest allowed object size, or 0 for no limit."""
         if self.schema is None:
             return self.rules.bytes_max
         return min(self.rules.bytes_max or DOCUMENT_BYTES_MAX, DOCUMENT_BYTES_MAX)
 
     def admit(self, key: str, headers: ObjectHeaders) -> None:
-        """Judge what is known before any byte. Raises InvalidArgument objects.rule_broken, as all of these do."""
+        """Checks the key and headers. Raises InvalidArgument objects.rule_broken, as all these checks do."""
         if self.key is not None and not self.key.matches(key):
             raise _broken("object.key", KEY, f"keys that match {self.rules.key}")
         if self.rules.plain_keys and not PLAIN_PATH.holds(key):
@@ -64,7 +64,7 @@ class Judge:
             raise self._wrong_type("object.content-type")
 
     def admit_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
-        """Judge an upload in parts before it begins: they are looked at when it ends, without the key of a customer."""
+        """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
         self.admit(key, headers)
         if self.looks_inside and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
             allowed = "objects under a customer's key only in one piece: what is in parts could not be looked at"
@@ -79,7 +79,7 @@ class Judge:
             raise refused("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
 
     def admit_head(self, headers: ObjectHeaders, head: bytes) -> None:
-        """`head`: the first HEAD_BYTES of the object, or all."""
+        """Checks the first HEAD_BYTES of the object, or all of a shorter one."""
         if not self.rules.types:
             return
         found = sniffed(_plain(headers, head, HEAD_BYTES, TYPES))
@@ -89,7 +89,7 @@ class Judge:
             raise self._wrong_type("object.content")
 
     def admit_document(self, headers: ObjectHeaders, data: Buffer) -> Work[None]:
-        """`data`: the whole object."""
+        """Checks the whole object."""
         if self.schema is None:
             return
         plain = _plain(headers, bytes(data), DOCUMENT_BYTES_MAX + 1, SCHEMA)
@@ -116,7 +116,7 @@ def _encoding(headers: ObjectHeaders) -> str:
 
 
 def _plain(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> bytes:
-    """The first `at_most` bytes of what `data` is once a client has unpacked it. For SCHEMA it is the whole object."""
+    """Returns the first `at_most` bytes of `data` after decompression. For SCHEMA, `data` is the whole object."""
     if _encoding(headers) != "gzip" or not data:
         return data
     unpacking = zlib.decompressobj(zlib.MAX_WBITS | 16)

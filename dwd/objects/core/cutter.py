@@ -1,4 +1,4 @@
-"""Cutting a stream of buffers into blocks without copying where the pieces already fit."""
+"""Splits a stream of buffers into blocks, without copying the buffers that already fit."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Cutter:
 
     @property
     def held(self) -> int:
-        """Return how many bytes were fed and not yet taken."""
+        """Returns how many bytes are buffered."""
         return self._held
 
     def feed(self, data: Buffer) -> list[Buffer]:
@@ -42,6 +42,6 @@ class Cutter:
         return blocks
 
     def rest(self) -> Buffer:
-        """Return what is left; empty when the stream ended on a block's edge."""
+        """Returns the remaining bytes, which are empty if the stream ended on a block boundary."""
         pieces, self._pieces, self._held = self._pieces, [], 0
         return pieces[0] if len(pieces) == 1 else b"".join(pieces)

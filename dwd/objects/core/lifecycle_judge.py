@@ -1,9 +1,9 @@
-"""What lifecycle rules want of one version of an object, and which of them wins where several are due.
+"""Computes the lifecycle actions for one object version, and which one wins if several are due.
 
     permanent deletion   before   a change of class   before   a delete marker
 
-Of several expirations the earliest counts, of several changes of class the one that costs least to keep; no object goes
-back to a dearer class.
+The earliest expiration wins, and so does the transition to the cheapest class. No object moves back to a more expensive
+class.
 Source: AWS, "How Amazon S3 handles conflicts in lifecycle configurations", "Supported lifecycle transitions",
 "Lifecycle configuration elements" (when a day counts as over).
 """
@@ -18,23 +18,23 @@ from dwd.base.units import DAY_MS, KIB
 from dwd.objects.core.lifecycle_rules import Move, Rule, Rules, SmallObjects, When
 
 LATEST_MS = 253_402_214_400_000
-"""The last day of 9999: no date that clients are told has more digits."""
+"""The last day of 9999, so that years sent to clients have four digits."""
 SMALL_OBJECT_BYTES = 128 * KIB
 STANDARD = "STANDARD"
 INTELLIGENT = "INTELLIGENT_TIERING"
 ARCHIVES = ("GLACIER", "DEEP_ARCHIVE")
 CHEAPER = ("STANDARD_IA", INTELLIGENT, "ONEZONE_IA", "GLACIER_IR", *ARCHIVES)
-"""Classes that transitions lead to, each to those behind it. All others come before."""
+"""The target classes of transitions. Objects move only to later ones; all other classes come first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Calendar:
-    """How long a day is. A real one is over at midnight UTC; a shortened one, for drills, to the millisecond."""
+    """The length of a day. A real day ends at midnight UTC; a shortened one, for drills, is not rounded."""
 
     day_ms: int = DAY_MS
 
     def due_ms(self, since_ms: int, days: int) -> int:
-        """When so many days are over."""
+        """Returns the time at which that many days have passed."""
         due = since_ms + days * self.day_ms
         return -(-due // DAY_MS) * DAY_MS if self.day_ms == DAY_MS else due
 
@@ -47,7 +47,7 @@ REAL_DAYS = Calendar()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Aging:
-    """A version as rules see it. `noncurrent_ms`: when another one took its place; None: it is the latest."""
+    """What rules need to know of a version. `noncurrent_ms` is when it was superseded, or None for the latest."""
 
     key: str
     size: int
@@ -56,26 +56,26 @@ class Aging:
     storage_class: str = STANDARD
     noncurrent_ms: int | None = None
     newer: int = 0
-    """Versions of the key that are newer, the latest aside."""
+    """The number of newer noncurrent versions of the key."""
     marker: bool = False
     alone: bool = False
     """The key has no other version."""
 
 
 class Kind(IntEnum):
-    """What is done, in the order of precedence."""
+    """The kinds of action, in order of precedence."""
 
     DELETE = 0
-    """For good."""
+    """Deletes the version permanently."""
     MOVE = 1
-    """To another storage class."""
+    """Moves it to another storage class."""
     HIDE = 2
-    """Behind a delete marker."""
+    """Adds a delete marker."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Due:
-    """What a rule wants, from when on."""
+    """An action of a rule, and when it becomes due."""
 
     kind: Kind
     at_ms: int
@@ -86,7 +86,7 @@ class Due:
 def judge(
     rules: Rules, version: Aging, now_ms: int, *, keeps_versions: bool, calendar: Calendar = REAL_DAYS
 ) -> Due | None:
-    """What is to be done with the version now; None: nothing."""
+    """Returns the action that is due for the version now, if any."""
     due = [
         one for one in wishes(rules, version, keeps_versions=keeps_versions, calendar=calendar) if one.at_ms <= now_ms
     ]
@@ -94,12 +94,12 @@ def judge(
 
 
 def first(due: Iterable[Due]) -> Due | None:
-    """The one that wins where all of them are due."""
+    """Returns the action that wins if all are due."""
     return min(due, key=lambda one: (one.kind, -_thrift(one.storage_class), one.at_ms), default=None)
 
 
 def wishes(rules: Rules, version: Aging, *, keeps_versions: bool, calendar: Calendar = REAL_DAYS) -> Iterator[Due]:
-    """All that the rules ever want of the version as it is."""
+    """Yields every action, due or not, that the rules have for the version in its present state."""
     for rule in rules.rules:
         if not rule.enabled:
             continue
@@ -120,13 +120,13 @@ def wishes(rules: Rules, version: Aging, *, keeps_versions: bool, calendar: Cale
 
 
 def expiry(rules: Rules, version: Aging) -> Due | None:
-    """When the latest version expires, and by which rule, as clients are told it."""
+    """Returns when and by which rule the latest version expires, as reported to clients."""
     found = [one for one in wishes(rules, version, keeps_versions=False) if one.kind is Kind.DELETE]
     return min(found, key=lambda one: one.at_ms, default=None)
 
 
 def aborts(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
-    """When an upload is given up that is not completed until then."""
+    """Returns when an incomplete upload is aborted."""
     found = [
         Due(kind=Kind.DELETE, at_ms=calendar.due_ms(begun_ms, rule.abort_days), rule=rule.id)
         for rule in rules.rules
@@ -147,7 +147,7 @@ def _of_noncurrent(rule: Rule, version: Aging, since_ms: int, calendar: Calendar
 
 
 def _of_marker(rule: Rule, marker: Aging, calendar: Calendar) -> Iterator[Due]:
-    """A marker has neither tags nor a size, so no rule that asks for them takes it."""
+    """A delete marker has neither tags nor a size, so rules that filter on them never match it."""
     if not rule.filter.takes_key(marker.key) or rule.filter.looks_at_content:
         return
     if marker.noncurrent_ms is not None:
@@ -159,7 +159,7 @@ def _of_marker(rule: Rule, marker: Aging, calendar: Calendar) -> Iterator[Due]:
 
 
 def _stays_for_size(small: SmallObjects, rule: Rule, version: Aging) -> tuple[str, ...]:
-    """The classes that the version does not move to because it is small."""
+    """Returns the classes for which the version is too small."""
     sized = rule.filter.larger_than is not None or rule.filter.smaller_than is not None
     if small is SmallObjects.MOVE or sized or version.size >= SMALL_OBJECT_BYTES:
         return ()
@@ -177,7 +177,7 @@ def _step(storage_class: str) -> int:
 
 
 def _thrift(storage_class: str) -> int:
-    """Intelligent tiering goes before all but the archives."""
+    """Ranks a class. Intelligent tiering takes precedence over all but the archive classes."""
     if storage_class == INTELLIGENT:
         return _step(ARCHIVES[0]) * 2 - 1
     return 2 * _step(storage_class)

@@ -1,7 +1,7 @@
-"""Object lock as a bucket's document says it, and the lock that a new version gets by it.
+"""Stores a bucket's object lock configuration, and computes the lock of a new version from it.
 
 enabled                      versions may be locked
-enabled governance 30 days   and are, unless their request says otherwise
+enabled governance 30 days   they are locked, unless their request says otherwise
 enabled compliance 1 years
 """
 
@@ -20,12 +20,12 @@ _MODES = {"governance": LockMode.GOVERNANCE, "compliance": LockMode.COMPLIANCE}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LockRule:
-    """What new versions are locked by; `mode` NONE: nothing."""
+    """The default retention of new versions. There is none if `mode` is NONE."""
 
     mode: LockMode = LockMode.NONE
     count: int = 0
     unit: str = "days"
-    """Or "years", of 365 days."""
+    """Either "days" or "years". A year has 365 days."""
 
 
 def encode_rule(rule: LockRule) -> bytes:

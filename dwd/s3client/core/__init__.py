@@ -1,1 +1,1 @@
-"""What is asked of an S3 server and what its answers mean, as values."""
+"""Builds S3 requests and interprets the responses, without I/O."""

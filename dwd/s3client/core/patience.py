@@ -1,7 +1,7 @@
-"""When a request that failed is tried again, and how a server that says "slow down" is given room.
+"""Decides when to retry a failed request, and how to back off from a server that says "slow down".
 
-All requests to one server share a `Breather`: told to slow down, they all pause, each time twice as long; once answers
-come again the pause shrinks. Inside a pause each waits a random part of it, so that they do not come back at once.
+All requests to one server share an `AdaptiveThrottle`. Its pause doubles with each "slow down" and shrinks on success.
+Each request waits a random part of the pause, so that they do not all return at once.
 
 Source: AWS Architecture Blog, "Exponential Backoff And Jitter" (full jitter); AWS "Retry behavior".
 """
@@ -20,18 +20,18 @@ _DOUBLINGS_MAX = 8
 
 
 def is_worth_another_try(error: DwError) -> bool:
-    """Also what came damaged: it may have been on its way."""
+    """Returns whether to retry. Corrupt data is retried too, since it may have been damaged in transit."""
     return error.retryable or isinstance(error, Corrupt)
 
 
 def pause_seconds(failures: int, rng: Rng) -> float:
-    """Before the try after so many failures in a row."""
+    """Returns the delay after that many consecutive failures."""
     full = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * float(1 << min(failures, _DOUBLINGS_MAX)))
     return rng.uniform(0.0, full)
 
 
 class Breather:
-    """The pauses of one server. Times are seconds of the monotonic clock."""
+    """The back-off state of one server. Times are seconds of the monotonic clock."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
@@ -39,11 +39,11 @@ class Breather:
         self._until = 0.0
 
     def wait_seconds(self, now: float) -> float:
-        """How long the next request waits."""
+        """Returns how long the next request must wait."""
         return max(0.0, self._until - now) * self._rng.uniform(0.5, 1.0) if self._until > now else 0.0
 
     def failed(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
-        """`wanted_seconds`: what the server asks for (Retry-After)."""
+        """Records a failure. `wanted_seconds` is the server's Retry-After."""
         if not isinstance(error, Busy):
             return
         if now >= self._until:  # requests that were on their way together are one sign, not many

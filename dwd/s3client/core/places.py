@@ -1,4 +1,4 @@
-"""Where a bucket is: which host to ask, and what its requests' paths begin with.
+"""Computes the host and the path prefix of the requests to a bucket.
 
 Source: AWS "Virtual hosting of buckets", "Amazon S3 endpoints and quotas".
 """
@@ -12,30 +12,30 @@ from dwd.base.errors import InvalidArgument
 from dwd.s3protocol.encoding import encode
 
 AWS_REGION = "us-east-1"
-"""What servers other than AWS go by unless told otherwise, and where AWS knows every bucket."""
+"""The default region of other servers, and the one in which AWS can locate every bucket."""
 _PORTS = {"https": 443, "http": 80}
 _URL_CHARACTERS_MAX = 255
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """An S3 server as a client finds it. `endpoint` is empty for AWS, whose host follows from the region."""
+    """The address of an S3 server. `endpoint` is empty for AWS, whose host follows from the region."""
 
     endpoint: str = ""
     region: str = AWS_REGION
     virtual_host: bool = False
-    """The bucket is part of the host's name. Always so on AWS, but for buckets with dots, which no certificate fits."""
+    """Puts the bucket into the host name. On AWS this always applies, unless dots would break the certificate."""
 
     @property
     def is_aws(self) -> bool:
         return not self.endpoint
 
     def of_region(self, region: str) -> Place:
-        """The same server, asked as the region says."""
+        """Returns the address of the same server for another region."""
         return replace(self, region=region)
 
     def base(self, bucket: str) -> tuple[str, str]:
-        """(scheme and host, path before the key) of a bucket."""
+        """Returns the scheme and host of a bucket, and the path before the key."""
         scheme, host = self._host()
         if self.virtual_host or (self.is_aws and "." not in bucket):
             return f"{scheme}://{bucket}.{host}", "/"
@@ -50,7 +50,7 @@ class Place:
 
 
 def check_endpoint(url: str) -> str:
-    """The endpoint as `Place` wants it, in one form. Raises InvalidArgument remote.endpoint."""
+    """Returns the endpoint normalised for `ServerAddress`. Raises InvalidArgument remote.endpoint."""
     try:
         parts = urlsplit(url if "://" in url else f"https://{url}")
         port = parts.port
@@ -73,5 +73,5 @@ def _bad_endpoint(url: str) -> InvalidArgument:
 
 
 def _without_user(url: str) -> str:
-    """Whatever stands before an "@" may be a secret."""
+    """Removes everything before an "@", since it may be a secret."""
     return url.rpartition("@")[2]

@@ -1,1 +1,1 @@
-"""What a proposer decides, without I/O."""
+"""The rules of the Paxos proposer and of strong-bucket configs, without I/O."""

@@ -1,4 +1,4 @@
-"""How pacts begin and end in the charter, and what one can promise while regions come and go."""
+"""Opens and closes strong-bucket configs (`Pact`), and computes their quorums as regions join and leave."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.replication import Replication
 
 
 def drafted(charter: Charter, bucket: str, identity: int, settings: Replication) -> Pact:
-    """Returns the pact that the next revision would begin. Witnesses vote only as far as they help."""
+    """Returns the bucket config that the next revision would open. Witnesses vote only as far as they help."""
     holders = tuple(region.number for region in charter.members() if settings.holds(region))
     witnesses = tuple(region.number for region in charter.members() if region.witness)
     odd = witnesses[: 1 - len(holders) % 2]
@@ -19,7 +19,7 @@ def drafted(charter: Charter, bucket: str, identity: int, settings: Replication)
 
 
 def opened(charter: Charter, *, bucket: str, identity: int, settings: Replication) -> Charter:
-    """Returns the charter with a pact for the bucket. Raises InvalidArgument; Unavailable while one is closing."""
+    """Adds the bucket's config to the federation's. Raises InvalidArgument; Unavailable while one is closing."""
     if known := charter.pact_of(bucket, identity):
         if known.state is PactState.CLOSING:
             raise changing(bucket)
@@ -37,7 +37,7 @@ def opened(charter: Charter, *, bucket: str, identity: int, settings: Replicatio
 
 
 def closed(charter: Charter, *, bucket: str, identity: int) -> Charter:
-    """Returns the charter with the bucket's pact closing. One that never took a write ends at once."""
+    """Marks the bucket's config as closing. One that never took a write ends at once."""
     pact = charter.pact_of(bucket, identity)
     if pact is None:
         return charter
@@ -45,7 +45,7 @@ def closed(charter: Charter, *, bucket: str, identity: int) -> Charter:
 
 
 def advanced(charter: Charter, *, pact: Pact) -> Charter:
-    """Returns the charter once all regions are ready for the next state of the pact, if that is still as it was."""
+    """Moves the bucket's config to the next state, for which all regions are ready, unless it has changed."""
     return _with_state(charter, pact, PactState.ACTIVE if pact.state is PactState.OPENING else None)
 
 
@@ -55,7 +55,7 @@ def voters(charter: Charter, pact: Pact) -> list[Region]:
 
 
 def quorum(charter: Charter, pact: Pact) -> int:
-    """Returns how many must agree. A pact whose majority was removed can still close, with all who are left."""
+    """Returns how many must agree. If a majority was removed, all remaining voters can still close the config."""
     return min(pact.majority, len(voters(charter, pact))) if pact.state is PactState.CLOSING else pact.majority
 
 

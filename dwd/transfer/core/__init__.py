@@ -1,1 +1,1 @@
-"""What is the same, what is to be copied, and how: decided from what both sides say of an object."""
+"""Decides from the metadata of both sides which objects to copy, and in which parts. It does no I/O."""

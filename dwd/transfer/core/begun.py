@@ -1,4 +1,4 @@
-"""A copy that is on its way in parts."""
+"""The state of a multipart copy in progress."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Begun:
-    """Its multipart upload. `etag` is that of the source."""
+    """The multipart upload of a copy. `etag` is that of the source."""
 
     key: str
     etag: str

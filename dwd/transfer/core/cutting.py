@@ -1,4 +1,4 @@
-"""In which parts an object is copied."""
+"""Chooses the part sizes of a multipart copy."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ OWN_PART_BYTES = 64 * MIB
 
 
 def parts_told(etag: str) -> int:
-    """How many parts the object was made of; 0: it was put at once."""
+    """Returns how many parts the object was uploaded in, or 0 for a single put."""
     count = etag.partition("-")[2]
     return int(count) if count.isdigit() else 0
 
 
 def cuts_alike(size: int, part_bytes: int, parts: int) -> bool:
-    """Whether parts of `part_bytes` make `parts` parts that S3 takes: then the copy has the same etag."""
+    """Returns whether `part_bytes` gives exactly `parts` valid S3 parts. The copy then has the same etag."""
     if not part_bytes or not 0 < parts <= PARTS_MAX:
         return False
     takes = part_bytes <= PART_BYTES_MAX and (parts == 1 or part_bytes >= PART_BYTES_MIN)
@@ -27,7 +27,7 @@ def cuts_alike(size: int, part_bytes: int, parts: int) -> bool:
 
 
 def own_part_bytes(size: int) -> int:
-    """For an object whose parts are not known."""
+    """Returns a part size for an object whose original parts are unknown."""
     least = -(-size // PARTS_MAX)
     return max(OWN_PART_BYTES, -(-least // MIB) * MIB)
 

@@ -1,4 +1,4 @@
-"""How a mirror stands: the cursor of its job, which any node can read."""
+"""The status of a mirror. It is the cursor of the mirror's job, so any node can read it."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from dwd.transfer.core.tally import Tally, decode, encode
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Following:
-    """Times are Unix milliseconds, 0: not yet."""
+    """Times are Unix milliseconds, and 0 means not yet."""
 
     tally: Tally = field(default_factory=Tally)
-    """Of the look under way, or the last one."""
+    """The progress of the current sweep, or of the last one."""
     began_ms: int = 0
-    """When this sweep began: what is the same at its end was so then, or later."""
+    """When this sweep began. Objects that it finds equal were equal at this time or later."""
     in_step_ms: int = 0
     """Everything that the source had then is in the mirror."""
     next_ms: int = 0
-    """When it looks again; 0 while it looks."""
+    """When the next sweep starts, or 0 during a sweep."""
 
     def lag_seconds(self, now_ms: int) -> float | None:
-        """How old the newest thing may be that the mirror lacks; None before it was the same once."""
+        """Returns the time since the mirror was last known to be in sync, or None if it never was."""
         return max(0.0, (now_ms - self.in_step_ms) / 1_000) if self.in_step_ms else None
 
 
@@ -32,7 +32,7 @@ def encode_following(following: Following) -> bytes:
 
 
 def decode_following(encoded: bytes) -> Following:
-    """The inverse of `encode_following`; a new one of nothing."""
+    """Reverses `encode_status`. Empty input gives the initial status."""
     if not encoded:
         return Following()
     times, _, tally = encoded.partition(b"\n")

@@ -1,11 +1,11 @@
-"""Whether an object is the same on both sides.
+"""Decides whether an object is the same in source and target.
 
-The etag speaks for the bytes: MD5 of what was put at once, MD5 of the parts' MD5s for the rest. A copy in parts of the
-same size has the same one, unless a server makes its etags otherwise (of objects encrypted with a key of their own). So
-every copy keeps the source's among its metadata, as SOURCE_ETAG, which also tells copies from what others wrote.
+The etag identifies the bytes: their MD5 for a single put, else the MD5 of the parts' MD5s. A copy with the same part
+size has the same etag, unless a server computes it differently, as for objects encrypted with their own key. So every
+copy stores the source's etag in its metadata as SOURCE_ETAG, which also distinguishes copies from other writes.
 
-Tools that edit an object may keep its metadata. So SOURCE_ETAG is believed only where the etags cannot be compared: not
-where both are MD5s of the bytes. A source's etag that looks like one and is none is kept as a weak one, as HTTP has it.
+Tools that edit an object may keep its metadata. So SOURCE_ETAG is trusted only if the etags are not both MD5s of the
+bytes. A source etag that only looks like an MD5 is stored as a weak HTTP etag.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ _WEAK = "W/"
 
 
 class Verdict(Enum):
-    """What is to be done."""
+    """What a sweep does with an object."""
 
     SAME = "same"
     MISSING = "missing"
     DIFFERS = "differs"
     ASK = "ask"
-    """The listings do not tell: the head of the copy does."""
+    """The listings are inconclusive, so the copy needs a HEAD request."""
 
 
 def judge(source: RemoteObject, copy: RemoteObject | None) -> Verdict:
-    """From two listings."""
+    """Compares two listing entries."""
     if copy is None:
         return Verdict.MISSING
     if copy.size != source.size:
@@ -44,7 +44,7 @@ def judge(source: RemoteObject, copy: RemoteObject | None) -> Verdict:
 
 
 def judge_head(source: RemoteObject, copy: RemoteObject | None) -> Verdict:
-    """From a listing and the head of the copy."""
+    """Compares the source's listing entry with the HEAD response of the copy."""
     found = judge(source, copy)
     if found is not Verdict.ASK or copy is None:
         return found
@@ -54,10 +54,10 @@ def judge_head(source: RemoteObject, copy: RemoteObject | None) -> Verdict:
 
 
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
-    """Whether somebody wrote what is `there`, as its head says, after the source was written.
+    """Returns whether the target object, given by its HEAD response, was written after the source.
 
-    A copy arrives late, and by another clock: it is as old as what it was made from. It may have been written to since
-    by tools that keep metadata. Where the etags do not tell, MODIFIED does, which some of them set (s3fs).
+    A copy arrives late and by another clock, so it counts as being as old as its source. Tools that keep metadata may
+    have changed it since. If the etags are inconclusive, MODIFIED decides, which some of them set (s3fs).
     """
     made_from = there.headers.user.get(SOURCE_ETAG)
     if made_from == there.etag:
@@ -68,19 +68,19 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
 
 
 def _has_digest(one: RemoteObject) -> bool:
-    """Whether its etag is the MD5 of its bytes, as its head says."""
+    """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
     return one.etag_is_digest and is_digest(one.etag)
 
 
 def _said_ms(seconds: str) -> int:
-    """0 for what is no time."""
+    """Returns 0 for an invalid time."""
     whole, _, fraction = seconds.partition(".")
     return 1_000 * (parse_number(whole) or 0) + (parse_number(fraction[:3].ljust(3, "0")) or 0)
 
 
 def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHeaders:
-    """Those of the copy: the source's own, its etag, and when it was written. What has no room is left out, the time
-    first.
+    """Returns the source's headers, plus its etag and modification time. Additions that do not fit are left out, the
+    time first.
     """
     said = source.headers
     user = dict(said.user)

@@ -1,6 +1,6 @@
-"""How far a sweep over all objects is, and what it found: the cursor of a job.
+"""The progress and the results of a sweep over all objects. This is the cursor of a job.
 
-Invariants: `encode` stays under CURSOR_BYTES_MAX whatever keys there are: what has no room is counted, and not named.
+Invariants: `encode` stays under CURSOR_BYTES_MAX for any keys. Those that do not fit are counted, but not named.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trouble:
-    """An object that is not as it should be after all, and why."""
+    """An object that could not be synchronised, and the reason."""
 
     key: str
     why: str
@@ -33,13 +33,13 @@ class Tally:
 
     after: str = ""
     sweeps: int = 0
-    """That are over."""
+    """The number of completed sweeps."""
     objects: int = 0
     bytes: int = 0
     changed: int = 0
-    """Found otherwise than at the source in this sweep."""
+    """The number of objects that differed from the source in this sweep."""
     kept: int = 0
-    """Of those, left as they are because nothing may be replaced."""
+    """How many of those were left alone because overwriting is not allowed."""
     copied: int = 0
     copied_bytes: int = 0
     deleted: int = 0
@@ -48,7 +48,7 @@ class Tally:
     uploads: tuple[Begun, ...] = ()
 
     def next_sweep(self) -> Tally:
-        """From the start again; what was done stays counted."""
+        """Returns the start of the next sweep, keeping the totals."""
         return replace(
             self,
             after="",
@@ -62,18 +62,18 @@ class Tally:
         )
 
     def with_troubles(self, found: Iterable[Trouble]) -> Tally:
-        """These too."""
+        """Returns a copy with these failures added."""
         more = tuple(replace(one, why=one.why[:WHY_CHARACTERS_MAX]) for one in found)
         named = _fitting((*self.troubles, *more)[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
         return replace(self, troubles=named, trouble_count=self.trouble_count + len(more))
 
     def with_uploads(self, begun: Iterable[Begun]) -> Tally:
-        """Those under way now. One that is not named is begun anew by the next runner."""
+        """Returns a copy with these open uploads. The next runner restarts any that is not recorded."""
         return replace(self, uploads=_fitting(tuple(begun), UPLOADS_BYTES_MAX))
 
 
 def _fitting(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
-    """As many of `rows` as take up to `limit` bytes."""
+    """Returns as many of `rows` as fit into `limit` bytes."""
     found, used = [], 0
     for row in rows:
         used += len(_text(asdict(row)))
@@ -88,7 +88,7 @@ def encode(tally: Tally) -> bytes:
 
 
 def decode(encoded: bytes) -> Tally:
-    """The inverse of `encode`; a new one of nothing."""
+    """Reverses `encode`. Empty input gives the initial progress."""
     if not encoded:
         return Tally()
     found = json.loads(encoded)

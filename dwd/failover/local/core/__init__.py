@@ -1,1 +1,1 @@
-"""Decides whether the rest can carry what a failover gives it, and who takes what. No I/O."""
+"""Decides, without I/O, whether the remaining nodes can take the load, and which of them leads each group."""

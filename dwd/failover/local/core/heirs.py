@@ -13,7 +13,7 @@ from dwd.meta.core.leaderships import Leading, LedGroup, Move, plan_moves
 from dwd.raft.core.types import MemberRole
 
 MOVES_MAX = 64
-"""So many are planned from one look at the groups."""
+"""The most moves that are planned from one snapshot of the groups."""
 
 
 def takers_of(topology: Topology) -> frozenset[NodeId]:
@@ -36,7 +36,7 @@ def heirs(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
 
 
 def first_heirs(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
-    """Returns the heirs of the highest priority: any other would pass the group on to one of them."""
+    """Returns the successors of the highest priority. Any other would pass the group on to one of them."""
     found = heirs(group, takers)
     return tuple(node for node, priority in found.items() if priority == max(found.values()))
 
@@ -47,7 +47,7 @@ def priority_of(group: GroupFacts, node: NodeId) -> int:
 
 
 def moves_away(groups: Sequence[GroupFacts], going: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
-    """Returns the next moves that take groups from the nodes that go, each to the heir that leads fewest."""
+    """Returns the next moves off the departing nodes, each to the successor that leads the fewest groups."""
     takers = takers.difference(going)
     staying = {group.group for group in groups if group.leader not in going}
     return plan_moves(_led(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)
