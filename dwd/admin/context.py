@@ -1,4 +1,4 @@
-"""What the admin service works with on a node."""
+"""The dependencies of the admin API on a node."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ class Exposure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateStanding:
-    """How this node's certificate stands. Authorities are named as `dwd.security.trust` does."""
+    """The status of this node's certificate. Authorities are named as in `dwd.security.trust`."""
 
     life: Life
     issuer: str
@@ -154,7 +154,7 @@ class BlockReports(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionParts:
-    """What a node has for its federation."""
+    """A node's components for multi-region operation."""
 
     address: str = ""
     """Where other regions can call it; empty where it does not listen, or does so on a wildcard."""
@@ -180,7 +180,7 @@ class RegionParts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SurvivalParts:
-    """What a node has for surviving losses inside its region."""
+    """A node's components for surviving failures inside its region."""
 
     assessor: Assessor
     autopilot: Autopilot

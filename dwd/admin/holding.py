@@ -1,8 +1,8 @@
-"""How many blocks of a bucket keep what its profile promises, now: from what shards count and their leaders walked.
+"""Counts how many of a bucket's blocks currently have the redundancy that its profile promises.
 
-While every device is up each block survives what its row says, and shards count their rows (`dwd.meta.core.shard
-.holdings`): exact, and of this moment. While some are not, the leader of each shard walks all of its rows anyway
-(`dwd.healing.walker`), and what it found is as old as that walk. What nobody can say is said to be unknown.
+While all devices are up, the shards' row counts (`dwd.meta.core.shard.holdings`) are exact and current.
+While a device is down, each shard leader scans all its rows anyway (`dwd.healing.walker`), and the counts are as
+old as that scan. Counts that no node can provide are reported as unknown.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from dwd.placement.policies import choice_on
 
 @dataclass(slots=True, kw_only=True)
 class BucketHolding:
-    """`survives`: blocks by the losses of devices they survive now. `stored`: how they are stored by their rows; None:
-    not known. `unknown`: why `survives` is not the whole, empty when it is.
+    """`survives` counts blocks by how many device losses they survive now. `stored` counts them by how their rows say
+    they are stored, and is None if unknown. `unknown` says why `survives` is incomplete, and is otherwise empty.
     """
 
     promised: int
@@ -43,14 +43,14 @@ class BucketHolding:
         return sum(count for losses, count in self.survives.items() if losses >= self.promised)
 
     def less(self) -> list[tuple[int, int]]:
-        """(losses survived, blocks) of those that keep less, the worst first."""
+        """Returns (losses survived, blocks) for the blocks below the promised redundancy, worst first."""
         return sorted((losses, count) for losses, count in self.survives.items() if losses < self.promised)
 
 
 async def bucket_holding(
     context: AdminContext, bucket: str, said: Iterable[Survival], *, silent: Iterable[str]
 ) -> BucketHolding:
-    """`said`: what the leaders that answered know; `silent`: nodes that did not. Raises NotFound, Unavailable."""
+    """`said` holds the leaders' reports, and `silent` the nodes that did not answer. Raises NotFound, Unavailable."""
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
@@ -79,7 +79,7 @@ async def bucket_holding(
 
 
 async def _rows(context: AdminContext, group: GroupId, bucket: str) -> tuple[Holding, ...] | None:
-    """None: the shard does not say."""
+    """Returns None if the shard provides no counts."""
     try:
         answer = await context.meta.read_group(group, GetHoldings(bucket=bucket), deadline=context.deadline())
     except DwError:
@@ -88,7 +88,7 @@ async def _rows(context: AdminContext, group: GroupId, bucket: str) -> tuple[Hol
 
 
 def _sum(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding]) -> Counter[Holding]:
-    """Depots are told as operators wrote them."""
+    """Adds the rows to `stored`. Remote tiers appear as operators wrote them."""
     topology = context.meta.view.topology()
     for row in rows:
         profile = topology.setting(row.profile) if is_depot(row.profile) else row.profile

@@ -1,7 +1,7 @@
-"""Letting nodes in: tokens for operators, certificates and keys for whoever brings one.
+"""Admits nodes: issues join tokens to operators, and certificates and keys to a node that presents one.
 
-A token holds a certificate that may do one thing: ask to join. Who joins proves possession of its own key, gets a node
-certificate from the authority (its key lies sealed in control) and the cluster keys sealed to its sealing key.
+A token holds a certificate that only permits a join request. The node proves possession of its own key. It gets a
+certificate from the authority (whose key is encrypted in the control group), and the cluster keys encrypted for it.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class MadeToken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Welcome:
-    """What it gets. `certificate` and `authority`, of all that are trusted, are PEM."""
+    """The credentials for an admitted node. `certificate` and `authority` (all trusted authorities) are PEM."""
 
     certificate: bytes
     authority: bytes

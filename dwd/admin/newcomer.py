@@ -1,4 +1,4 @@
-"""What a joining node says of itself; met on both sides of a join."""
+"""The details that a joining node sends about itself. Both sides of a join use them."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from dwd.validation.names import LABEL, NAME
 
 _NAMES = tuple(TextField(name=f"node.{key}", about="", rules=NAME) for key in ("name", "region", "zone"))
 _RACK = TextField(name="node.rack", about="", rules=LABEL)
-"""What the settings of a node keep as well; a stranger need not have read them through `dwd.config`."""
+"""A node's settings follow the same rules, but an unknown caller may not have validated them with `dwd.config`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Newcomer:
-    """`request` is a PEM certificate request, `sealing_key` the public half of the key its boxes are sealed to."""
+    """`request` is a PEM certificate request. `sealing_key` is the public key to encrypt the node's secrets with."""
 
     node: NodeId
     name: str
@@ -28,7 +28,7 @@ class Newcomer:
     """The highest version of commands (`dwd.meta.core.versions`) that its daemon knows."""
 
     def check(self) -> None:
-        """Raises InvalidArgument for names that no settings could have given it."""
+        """Raises InvalidArgument for names that a valid configuration cannot contain."""
         for field, text in zip(_NAMES, (self.name, self.domain.region, self.domain.zone), strict=True):
             if text:
                 field.check(text)

@@ -1,4 +1,4 @@
-"""Keeps what watches operators out of their hands: its settings, its workers, and the bucket of the sealed trail."""
+"""Reserves for admins the settings and workers that monitor operators, and the audit archive bucket."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from dwd.meta.view import ControlView
 from dwd.security.peers import Peer, PeerKind
 
 OVERSEEING = ("advisories.", "audit.", "classes.", "compliance.", "security.", "siem.", "sql.sandbox", "sql.watch")
-"""Only admins change the settings, and hold back the workers, whose names begin so."""
+"""Only admins may change the settings, or hold back the workers, whose names have these prefixes."""
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
 _JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
 """Jobs of other kinds keep a bucket sound, and operators need them to remove a node."""
 
 
 def require_overseer(context: AdminContext, peer: Peer, verb: str, names: Iterable[str]) -> None:
-    """Raises PermissionDenied access.role. What a node passes on was judged where it came in."""
+    """Raises PermissionDenied access.role. A forwarded call was already checked by the node that received it."""
     name = next((name for name in names if name.startswith(OVERSEEING)), "")
     if name and peer.kind is not PeerKind.NODE and (role := context.role_of(peer)) not in ADMINS:
         raise denied(role, f"may not {verb} {name[:100]}", ADMINS)
 
 
 def require_custody(view: ControlView, request: Request) -> None:
-    """Is a check of the seam. Raises PermissionDenied audit.sealed."""
+    """Protects the audit archive bucket as a middleware check. Raises PermissionDenied audit.sealed."""
     if request.message is None and not request.bucket.startswith(BUCKET_PREFIX):
         return
     if not any(is_vault(view, name) for name in _reached(request)):

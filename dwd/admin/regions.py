@@ -1,4 +1,4 @@
-"""The operators' verbs for regions: found, invite, change, and compare accounts."""
+"""Admin operations on regions: found a federation, invite or change a region, and compare accounts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ INVITATION_MINUTES_DEFAULT = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegionWish:
-    """What is to change of a region. What is None or empty stays."""
+    """The requested changes to a region. A field that is None or empty is left unchanged."""
 
     endpoints: tuple[str, ...] = ()
     labels: tuple[str, ...] = ()

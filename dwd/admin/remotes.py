@@ -1,4 +1,4 @@
-"""Other S3 servers as operators deal with them: their keys are sealed here, and nobody is shown them again."""
+"""Manages remote S3 servers. Their keys are encrypted here and are never shown again."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.admin")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteWish:
-    """What an operator says of a remote. Without an endpoint a known one stays where it is, and a new one is AWS."""
+    """A remote's requested settings. Without an endpoint, an existing remote keeps its own and a new one uses AWS."""
 
     name: str
     endpoint: str

@@ -1,6 +1,6 @@
-"""Links that let anybody read one object for a while (ADR 0099).
+"""Creates and revokes links that let anyone read one object for a limited time (ADR 0099).
 
-A link is a presigned S3 address. It is signed with a key of the bucket's owner, whose secret never leaves the node.
+A link is a presigned S3 URL. It is signed with a key of the bucket's owner, whose secret never leaves the node.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ LINK_SECONDS_MAX = 7 * DAY_SECONDS
 """Signature Version 4 allows no more."""
 KEY_CHARACTERS_TOLD = 200
 REVOKED_MAX = 900
-"""All must fit the one page of records that gateways read, also where some are revoked at the same moment."""
+"""All revocations, including concurrent ones, must fit in the one page of records that gateways read."""
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
-"""A revocation outlasts every link, also by a clock that is off."""
+"""A revocation outlasts every link, even with clock skew."""
 REVOCATIONS_VERSION = 19
 
 
@@ -49,7 +49,7 @@ class Revocation:
 async def share(
     context: AdminContext, bucket: str, key: str, *, version: str, seconds: int, endpoint: str, by: str
 ) -> Link:
-    """Makes a link, and none that the history does not know of. Raises InvalidArgument, NotFound, Conflict."""
+    """Returns a new link only after recording an event for it. Raises InvalidArgument, NotFound, Conflict."""
     if not 0 < seconds <= LINK_SECONDS_MAX:
         raise InvalidArgument("share.lifetime", "a link lasts from one second to seven days", hint="try 1h")
     place = Place(endpoint=check_endpoint(endpoint or _own_endpoint(context)), region=context.s3.region)
@@ -72,7 +72,7 @@ def id_of(url: str) -> str:
 
 
 async def revoke(context: AdminContext, link: str, *, by: str) -> None:
-    """Ends the link of this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
+    """Revokes the link with this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "`dwctl events --kind object.shared` shows the ids"
         raise InvalidArgument("share.id", f"the id of a link is {LINK_ID_DIGITS} hex digits", hint=hint)

@@ -111,7 +111,7 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
 
 
 async def forget_depots(context: AdminContext, depots: tuple[str, ...]) -> None:
-    """Of a remote that is no more."""
+    """Forgets the tiers of a remote that was removed."""
     for scheme in depots:
         await _set(context, scheme, "")
 

@@ -1,4 +1,4 @@
-"""How the newest upgrade stands, by this node's copy of control. It needs no quorum, and asks nobody."""
+"""Reports the latest upgrade from the local replica of the control group, without a quorum or any remote call."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Proposing to control what it may be too old for: a version that every node knows comes by itself within seconds."""
+"""Waits for the control group to activate a version. That takes seconds once every node supports the version."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ VERSION_LOOK_SECONDS = 0.1
 
 
 async def propose(context: AdminContext, command: ControlCommand, *, deadline: float) -> Receipt:
-    """Wait for the version that the command needs where all nodes know it, then propose. Raises what the command earns,
-    and Conflict meta.version_needed where some node runs an older daemon.
+    """Waits for the version that the command needs if all nodes support it, then proposes. Raises the command's
+    errors, and Conflict meta.version_needed if a node runs an older daemon.
     """
     await reach(context, SINCE.get(type(command), OLDEST))
     return await context.meta.control(command, deadline=deadline)
 
 
 async def reach(context: AdminContext, needed: int) -> None:
-    """Wait until control has the version `needed`, where it comes by itself as all nodes know it."""
+    """Waits until the control group is at version `needed`, if that version will be activated automatically."""
     known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
     patience = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
     while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < patience:  # noqa: ASYNC110

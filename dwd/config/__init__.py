@@ -1,1 +1,1 @@
-"""The daemon's settings: one TOML file, overrides from the environment, all faults found at once."""
+"""The daemon's configuration: dwd.toml and environment overrides. `load` reads it and reports all errors at once."""

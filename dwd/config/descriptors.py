@@ -1,10 +1,10 @@
-"""Who may have how many of the process's file descriptors: the store what it can need, connections what is left.
+"""Divides the process's file descriptors. The store gets all that it may need, and connections get the rest.
 
-    store   databases (3 of a writer, 2 of a reader), volumes held open, log, channels and lanes, and a reserve
-    s3, admin, grpc, sql   connections: the settings, scaled down together where descriptors do not suffice for them
+    store   databases (3 per writer, 2 per reader), open volumes, the log, channels and bulk sockets, and a reserve
+    s3, admin, grpc, sql   connections: the configured limits, scaled down together if descriptors are short
 
-Invariant: the connections of all listeners never take what the store can need, unless the limit is so low that they
-would have almost none; then `short` says so.
+Invariant: connections never use descriptors that the store may need, unless the limit is so low that they would get
+almost none. `short` reports that case.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ CONNECTIONS_MIN = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shares:
-    """`limit` is what the process may have, `needed` what the settings add up to."""
+    """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
 
     limit: int
     needed: int

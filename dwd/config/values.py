@@ -1,4 +1,4 @@
-"""The kinds of values settings are made of: sizes, addresses, names. Parsed once, checked where they enter."""
+"""The value types of settings: sizes, addresses and names. Each is parsed and validated once, on input."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def _size(value: object) -> object:
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """Annotates a text with rules that it keeps."""
+    """Annotates a string with the rules that it must satisfy."""
 
     rules: tuple[Rule, ...]
 

@@ -1,4 +1,4 @@
-"""What a node gives its console."""
+"""The dependencies that a node passes to its console."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.rest.authentication import Tokens
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Means:
-    """`ensure_fresh` raises Unavailable while this node's copy of control is too old to go by."""
+    """`ensure_fresh` raises Unavailable while this node's replica of the control group is stale."""
 
     options: ConsoleOptions
     clock: Clock
@@ -26,4 +26,4 @@ class Means:
     ensure_fresh: Callable[[], Awaitable[None]]
     seam: Seam = field(default_factory=Seam)
     logoff_seconds: Callable[[], float] = lambda: math.inf
-    """Tells after how much idleness a framework of compliance ends sessions, if that is sooner than the options."""
+    """Returns the idle timeout that a compliance framework requires. It applies if it is shorter than the option."""

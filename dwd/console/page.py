@@ -103,7 +103,7 @@ class Transfer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Door:
-    """An address for transfers. Any method but GET needs the CSRF token in the header X-CSRF-Token."""
+    """A route for uploads or downloads. Any method but GET needs the CSRF token in the header X-CSRF-Token."""
 
     method: str
     path: str

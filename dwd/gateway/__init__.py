@@ -1,1 +1,4 @@
-"""The doors for applications: S3 over HTTP. A sans-IO core, one handler per resource and verb, one server."""
+"""The S3 API over HTTP.
+
+A request enters in `server`. `core` parses it without I/O, and a handler in `operations` executes it.
+"""

@@ -61,7 +61,7 @@ class BodySource(Protocol):
 
 @asynccontextmanager
 async def patience(seconds: float) -> AsyncIterator[None]:
-    """A client that takes longer is given up. Raises InvalidArgument s3.request_timeout."""
+    """Limits how long a client may take. Raises InvalidArgument s3.request_timeout."""
     try:
         async with asyncio.timeout(seconds):
             yield

@@ -1,4 +1,4 @@
-"""Browsers' pages of other origins: the question before a request, and what every answer tells them."""
+"""Answers CORS preflight requests, and adds CORS headers to replies."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def preflight(objects: Objects, head: RequestHead) -> Reply:
 
 
 def told(objects: Objects, reply: Reply, *, bucket: str, method: str, headers: Mapping[str, str]) -> Reply:
-    """The answer, with what lets the page of the request's origin see it, where the bucket allows that."""
+    """Returns the reply with CORS headers, if the bucket allows the request's origin."""
     if "origin" not in headers or not bucket:
         return reply
     asked = headers.get("access-control-request-method", method)

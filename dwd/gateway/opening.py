@@ -1,8 +1,7 @@
-"""Opening an object as a GET or HEAD asks, and sending what it holds: the same whatever API the request came by.
+"""Opens an object for a GET or HEAD and builds the reply. The S3 and REST APIs share this code.
 
-The first piece is fetched before the head is sent, so that data that cannot be read is an error and not half an answer;
-small objects go out in one piece.
-
+The first piece is fetched before the headers are sent, so unreadable data causes an error, not a truncated response.
+Small objects are sent in one piece.
 Source: RFC 9110 section 13.2.2 (conditions go before the range), 13.1.5 (If-Range).
 """
 
@@ -38,20 +37,20 @@ class Asking(Protocol):
     def objects(self) -> Objects: ...
 
     def deadline(self) -> float:
-        """When a look at the object must be done, on the monotonic clock."""
+        """Returns the deadline for looking up the object, on the monotonic clock."""
         ...
 
 
 @passing
 class Selection:
-    """What of the object is wanted."""
+    """The requested version, range or part of an object."""
 
     wanted: RangeRequest | None
     part: int | None = None
     if_range: str
     customer_key: bytes = field(default=b"", repr=False)
     version: str = ""
-    """Empty: the latest."""
+    """An empty string selects the latest version."""
 
     @property
     def whole(self) -> bool:
@@ -59,7 +58,7 @@ class Selection:
 
 
 async def settle_if_range(asking: Asking, selection: Selection) -> Selection:
-    """Without its range where If-Range does not hold: a range of another version is never sent for an old one."""
+    """Drops the range if If-Range does not match, so that a client never combines ranges of different versions."""
     if selection.wanted is None or not selection.if_range:
         return selection
     info = await _look(asking, selection)
@@ -67,7 +66,7 @@ async def settle_if_range(asking: Asking, selection: Selection) -> Selection:
 
 
 async def open_object(asking: Asking, selection: Selection, conditions: ReadConditions) -> ObjectReader | Reply:
-    """A reader of what is wanted, or the 304 that makes one needless."""
+    """Returns a reader for the selection, or a 304 reply if the object is not modified."""
     wanted = selection.wanted
     try:
         reader = await asking.objects.open(
@@ -103,7 +102,7 @@ def not_modified(info: ObjectInfo) -> Reply:
 
 
 async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str, str]) -> Reply:
-    """The answer that carries what `reader` yields. Raises what reading the first piece raises."""
+    """Returns a reply with the reader's content. Raises whatever reading the first piece raises."""
     length = reader.range.end - reader.range.start
     if length <= SMALL_BODY_BYTES:
         return Reply(

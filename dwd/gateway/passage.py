@@ -1,4 +1,4 @@
-"""Takes the requests of HTTP doors through the seam, and says what each operation of S3 does."""
+"""Runs HTTP requests through the middleware, and maps each S3 operation to its effect."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ EFFECTS: Mapping[Operation, Effect] = {
     **{operation: Effect.LOOK if operation.value.startswith("Get") else Effect.POLICY for operation in Operation},
     **{operation: effect for effect, operations in _NAMED.items() for operation in operations},
 }
-"""The keys of DeleteObjects are requests of their own. An operation that nobody has thought of is recorded."""
+"""Each key of DeleteObjects is a separate request. Unlisted operations other than Get* are audited by default."""
 _S3, _LIST, _READ, _POLICY = Door.S3, Effect.LIST, Effect.READ, Effect.POLICY
 """A global is looked up faster than a member of an enum."""
 

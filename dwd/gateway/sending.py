@@ -1,4 +1,4 @@
-"""Replies onto the wire, with back-pressure and an end to patience."""
+"""Writes replies to the connection, with back-pressure and an idle timeout."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def send(
     idle_seconds: float,
     id_header: str = "x-amz-request-id",
 ) -> web.StreamResponse:
-    """Send `reply`. An answer that cannot be finished breaks its connection, so that no client takes it for whole."""
+    """Sends `reply`. Aborts the connection on failure, so that no client mistakes a partial reply for a whole one."""
     length = len(reply.body) if reply.length is None and reply.stream is None else reply.length
     try:
         headers = _headers(reply, id_header, record.request_id)
@@ -77,8 +77,8 @@ async def _write_span(
 
 
 class Patience:
-    """Raises TimeoutError once the client has taken nothing for `idle_seconds`, or half as long again. However slowly
-    it reads what is written meanwhile, it is waited for. `taken` tells how many bytes it took so far.
+    """Raises TimeoutError once the client has read nothing for 1 to 1.5 times `idle_seconds`. A client that keeps
+    reading never times out, however slow it is. `taken` returns the number of bytes it has received so far.
     """
 
     def __init__(self, taken: Callable[[], int], idle_seconds: float) -> None:
@@ -97,7 +97,7 @@ class Patience:
         await self._limit.__aexit__(*raised)
 
     def _look_later(self) -> None:
-        # Not even the first look is taken at once: most answers are gone before it, and cost no more than this timer.
+        # The first check is delayed too: most replies finish before it, and cost no more than this timer.
         self._next = asyncio.get_running_loop().call_later(self._seconds / 2, self._look)
 
     def _look(self) -> None:

@@ -1,6 +1,6 @@
-"""Finds out when the replicas of a node that has started hold what was committed while it was away.
+"""Detects when a restarted node's replicas have caught up with what was committed while it was down.
 
-A rolling restart waits for that. Otherwise it would take the next node away from a quorum that this one cannot join.
+A rolling restart waits for this. Otherwise it would stop the next node before this one can take part in a quorum.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ AT_ONCE = 32
 ANSWER_SECONDS = 2.0
 AGAIN_SECONDS = 0.05
 LEADERLESS_SECONDS = 5.0
-"""A group without a leader is waited for so long. It must not keep all its nodes from serving the other groups."""
+"""How long to wait for a leaderless group. It must not keep all its nodes from serving the other groups."""
 NAMED_MAX = 5
 
 
 class CatchingUp:
-    """It looks once, after the start. A node that is busy later is not taken from its load balancer for that."""
+    """Checks only once, at startup, so a node that lags later under load stays in its load balancer."""
 
     def __init__(self, host: Host, clock: Clock) -> None:
         self._host, self._clock = host, clock
         self._behind = set(host.groups())
 
     def why_not(self) -> str:
-        """Is the check of readiness."""
+        """Returns why the node is not ready, or an empty string."""
         if not self._behind:
             return ""
         named = ", ".join(map(str, sorted(self._behind)[:NAMED_MAX]))
@@ -39,7 +39,7 @@ class CatchingUp:
 
     async def run(self, is_connected: Callable[[], bool]) -> None:
         """Returns once no group is behind. A node that is cut off cannot tell which groups have a leader."""
-        while not is_connected():  # noqa: ASYNC110 - it turns with time too, and nothing announces it
+        while not is_connected():  # noqa: ASYNC110 - it also changes with time, and no event signals that
             await asyncio.sleep(AGAIN_SECONDS)
         patient_until = self._clock.monotonic() + LEADERLESS_SECONDS
 
@@ -54,7 +54,7 @@ class CatchingUp:
             await asyncio.sleep(AGAIN_SECONDS)
 
     def _can_catch_up(self, group: GroupId, *, patient: bool) -> bool:
-        """Requests go to other nodes for a replica that cannot."""
+        """If a replica cannot catch up, requests for its group go to other nodes."""
         try:
             status = self._host.status(group)
         except NotFound:

@@ -1,9 +1,9 @@
-"""This node's certificate and the authorities it trusts, as they are in force while the node runs.
+"""Holds the running node's current certificate and trusted authorities.
 
-They are replaced while everything goes on: new connections show and trust what is newest, what runs on the old ones
-ends by itself (`Channels.renew`, `RpcServer.renew`). Who decides that is `dwd.node.renewal`.
+They are replaced without downtime: new connections use the newest, and calls on old connections finish normally
+(`Channels.renew`, `RpcServer.renew`). `dwd.node.renewal` decides when.
 
-Invariant: what is in force was written down first.
+Invariant: they are written to disk before they take effect.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ AUTHORITY_LEFT = gauge(
 
 
 class Shown(Protocol):
-    """What shows a certificate to others: the server."""
+    """The server, which presents the certificate to callers."""
 
     def renew(self, credential: Credential) -> None: ...
 
 
 class Calling(Protocol):
-    """What calls with it: the channels."""
+    """The channels, which use the certificate for outgoing calls."""
 
     def renew(self, credential: Credential, *, leave_seconds: float) -> None: ...
 

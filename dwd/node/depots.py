@@ -1,4 +1,4 @@
-"""Other S3 servers as this node uses them: for transfers, and for blocks that are kept there."""
+"""Connects this node to remote S3 servers, for transfers and for remote tiers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.transfer.remotes import Remotes
 
 @asynccontextmanager
 async def open_remotes(basics: Basics, meta: MetaClient) -> AsyncIterator[Remotes]:
-    """Connections are closed at the end."""
+    """Yields the remotes, and closes their connections on exit."""
     remotes = Remotes(meta=meta, ring=basics.keyring, clock=basics.clock, rng=basics.rng)
     try:
         yield remotes
@@ -23,7 +23,7 @@ async def open_remotes(basics: Basics, meta: MetaClient) -> AsyncIterator[Remote
 
 
 def depots_on(basics: Basics, meta: MetaClient, remotes: Remotes) -> RemoteDepots:
-    """Where blocks of some storage classes are kept."""
+    """Returns the remote tiers, which store the blocks of some storage classes."""
     return RemoteDepots(
         remotes=remotes,
         meta=meta,

@@ -1,4 +1,4 @@
-"""Looks after this node's devices while it runs: notices what went, and brings back what returned."""
+"""Monitors this node's devices: detects those that fail, and reopens those that recover."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ _log = structlog.get_logger("dwd.node")
 
 
 class DeviceKeeper:
-    """Worker "node.devices": each device's marker and file system are looked at; a damaged index is rebuilt; a device
-    whose directory is back, or takes writes again, is opened. What takes long runs beside, a task a device.
+    """The worker "node.devices". It checks each device's marker and file system, and rebuilds a damaged index. It
+    reopens a device whose directory is back or writable again. Slow work runs in one task per device.
     """
 
     name = "node.devices"
@@ -37,7 +37,7 @@ class DeviceKeeper:
         return Progress.IDLE
 
     async def _look_after(self, slot: Slot) -> None:
-        """Look after one directory. A disk that hangs holds up this task and no other."""
+        """Checks one directory. A hung disk blocks only this task."""
         try:
             if slot.device is None:
                 await self._open(slot)

@@ -39,7 +39,7 @@ _log = structlog.get_logger("dwd.node")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Known:
-    """What a directory held when it was last seen well."""
+    """The device and mount point that a directory had when it was last healthy."""
 
     device: DeviceId
     mount: Path
@@ -48,7 +48,7 @@ class Known:
 
 @dataclass(slots=True, kw_only=True)
 class Slot:
-    """One configured directory. `device` None: out of service for `reason`; `id` is the device that should be there."""
+    """A configured directory. If `device` is None, it is out of service for `reason`. `id` is the expected device."""
 
     path: Path
     share: float

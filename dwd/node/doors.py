@@ -1,4 +1,4 @@
-"""What is plugged into the doors of a node."""
+"""Installs the audit hook in a node's middleware, and identifies the buckets that need extra checks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.doors.seam import Seam
 from dwd.meta.view import ControlView
 
 GUARDED: tuple[Callable[[ControlView, str], bool], ...] = (is_regulated, is_under_a_framework, is_vault)
-"""Each says by control whether checks or demands apply to a bucket. Gateway workers pass its requests on."""
+"""Each returns whether a bucket needs checks or auditing. Gateway workers forward the requests for such a bucket."""
 
 
 def is_guarded(view: ControlView, bucket: str) -> bool:
@@ -29,7 +29,7 @@ def is_guarded(view: ControlView, bucket: str) -> bool:
 def witnessing(
     seam: Seam, trail: Trail, view: ControlView, clock: Clock, refused: Callable[[], Limit]
 ) -> Iterator[TrailWitness]:
-    """Has the trail told of requests. Yields the worker that ends the periods of counts."""
+    """Reports requests to the audit log. Yields the worker that closes each counting period."""
     witness, levels = TrailWitness(trail, clock, refused), Levels()
     seam.witness = witness
     seam.quotas.append(witness.limit)

@@ -1,4 +1,4 @@
-"""What every part of a node is built with: settings, identity, clock, chance, files, the claim on the data."""
+"""The dependencies that all parts of a node share: settings, identity, clock, randomness, files and the data lock."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.security.keyring import Keyring, open_keyring
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Basics:
-    """What every process of a node has: the daemon, and each of its gateway workers."""
+    """The dependencies of every process of a node: the daemon and each gateway worker."""
 
     settings: Settings
     paths: Paths
@@ -38,7 +38,7 @@ class Basics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Essentials(Basics):
-    """What the daemon alone has. `on_fatal` ends the node."""
+    """Adds the dependencies that only the daemon has. `on_fatal` stops the node."""
 
     files: Files
     vfs: str
@@ -46,22 +46,22 @@ class Essentials(Basics):
     claim: DataClaim
     starts: Starts
     epochs: Epochs
-    """The recovery epoch of what lies in the data directory."""
+    """The recovery epoch of the data directory."""
     data_is_old: bool
     """The data directory is an older copy of what this node last ran with."""
     domain: Domain
     started: float
     descriptors: Shares
-    """How many connections there are descriptors for."""
+    """The number of connections that the file descriptor limit allows."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
     seam: Seam = field(default_factory=Seam)
-    """Where checks and observers are plugged into all doors."""
+    """The middleware chain, whose checks and observers apply to all APIs."""
 
 
 def essentials_of(settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None]) -> Essentials:
-    """Load who this node is and lock its data. Raises NotFound (not a node yet), Conflict (already running) and
-    whatever is wrong with identity or data.
+    """Loads this node's identity and locks its data. Raises NotFound (not a node yet), Conflict (already running), and
+    the errors of an invalid identity or data directory.
     """
     disk, clock = ports.disk, ports.clock
     rng, files, paths = SystemRng(), disk.files, paths_of(settings)

@@ -1,8 +1,8 @@
-"""What a node does before it stops serving, so that no request fails.
+"""Shuts a node down gracefully, so that no request fails.
 
     /health/ready fails -> leaderships are handed over, and load balancers notice -> connections drain -> all else stops
 
-Requests find their leaders elsewhere by the time the listeners close. The node votes and serves fragments to the end.
+Requests go to leaders elsewhere by the time the listeners close. The node votes and serves fragments to the end.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dwd.node.metadata import Metadata
 from dwd.runtime.tasks import Tasks
 
 FAILED_DRAIN_SECONDS = 2.0
-"""A node that has failed refuses new requests, and gives those in progress only so long."""
+"""A failed node rejects new requests, and gives those in progress this long to finish."""
 
 
 class Farewell:

@@ -1,4 +1,4 @@
-"""Builds the worker that looks for the other nodes while this one hears no leader of control."""
+"""Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.node.network import Network
 from dwd.raft.host.host import Host
 
 LEADER_SILENCE_SECONDS = 3.0
-"""A leader of control that was not heard for so long may be elsewhere, or this node unknown to it."""
+"""A leader that has been silent this long may have moved, or may not know this node's address."""
 
 
 def finder_of(essentials: Essentials, network: Network, host: Host) -> Finder:

@@ -1,4 +1,4 @@
-"""What kinds of jobs are made of, from the parts of a node."""
+"""Collects the dependencies of all job kinds from a node's components."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Jobs on this node: which kinds it knows, one entry a kind, made from the parts of the node; and what runs them."""
+"""Lists the job kinds that this node supports, and builds their runner."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ _log = structlog.get_logger("dwd.node")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KindParts:
-    """What kinds are made of."""
+    """The dependencies from which job kinds are built."""
 
     meta: MetaClient
     clock: Clock

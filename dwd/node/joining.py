@@ -1,7 +1,7 @@
-"""`dwd join TOKEN`: become a node of a running cluster.
+"""`dwd join TOKEN`: adds this machine to a running cluster.
 
-The node's id and keys are written down before the cluster is asked, so that a join that broke off at any point is
-repeated as the same node. The identity itself is written last: with it the join is done.
+The node's id and keys are saved before the cluster is contacted, so an interrupted join is retried as the same node.
+The identity is written last, which completes the join.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from dwd.security.trust import authority_names
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Pending:
-    """What a join under way must not forget."""
+    """The saved state of a join in progress."""
 
     node: NodeId
     request: bytes
@@ -42,8 +42,7 @@ class _Pending:
 
 
 async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -> Identity:
-    """Make this machine a node of the token's cluster, and return its identity; asked again, the one it has had since
-    it joined.
+    """Joins the token's cluster and returns the node's identity. A repeated call returns the same identity.
 
     Raises InvalidArgument (token), AlreadyExists (a node of another cluster, or the name is taken), PermissionDenied
     (token used or unknown), Unavailable (no node answers).
@@ -68,7 +67,7 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
     known = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
     if admitted.cluster != token.cluster_id or not known:
         raise Corrupt("join.other_cluster", "the answer came from another cluster than the token's")
-    open_keyring(pending.sealing, admitted.sealed_keyring)  # what cannot be opened here must not end the join
+    open_keyring(pending.sealing, admitted.sealed_keyring)  # fails the join if it cannot be decrypted
     credential = Credential(
         cluster_id=admitted.cluster,
         authority=admitted.authority,
@@ -101,7 +100,7 @@ def _joined_before(paths: Paths, token_text: str, clock: Clock) -> Identity:
 
 
 def _pending(paths: Paths, rng: Rng) -> _Pending:
-    """Return the join under way here, or begin one."""
+    """Returns the join in progress, or starts one."""
     if portable.exists(paths.joining):
         try:
             document = json.loads(paths.joining.read_text())

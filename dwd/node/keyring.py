@@ -1,7 +1,7 @@
-"""This node's copy of the cluster's keys follows control, where a rotation puts it, sealed to this node alone.
+"""Syncs this node's keyring from the control group, where a rotation stores it encrypted for this node alone.
 
-The log of control has the new ring before any box that needs it, so a node that was away finds both when it catches
-up. Between the two of them a request may come first: the ring asks here before it says that a key is missing.
+The control group's log has the new keyring before any secret that needs it, so a node that catches up finds both.
+A request may arrive between the two, so the keyring checks here before it reports a missing key.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class KeyringKeeper:
-    """`refresh` when control changed; everybody who holds the ring or a view of it gets the new keys."""
+    """Call `refresh` when the control group changes. Every holder of the keyring or a view of it gets the new keys."""
 
     def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
         """`keep_at` is None in a gateway worker: the daemon writes the ring down."""

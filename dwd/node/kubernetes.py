@@ -1,4 +1,4 @@
-"""Gives a node that is a pod its usher and its switcher. Other nodes import neither."""
+"""Builds the join-token issuer and the release switcher of a node that is a pod. Other nodes import neither."""
 
 from __future__ import annotations
 

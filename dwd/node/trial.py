@@ -53,7 +53,7 @@ _COUNTED = ("groups", "entries", "devices", "fragments")
 
 @dataclass(slots=True, kw_only=True)
 class Verdict:
-    """`notes` say what was not tried, or would mend itself."""
+    """`notes` list what was not tried, and problems that would be repaired automatically."""
 
     faults: list[Fault] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)

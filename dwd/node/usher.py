@@ -1,4 +1,4 @@
-"""Hands join tokens to the pods that ask for one in the lobby."""
+"""Issues join tokens to the pods that request one in the join Secret."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TOKEN_MINUTES = 5
 
 
 class Usher:
-    """Is a worker. Only the leader of control looks, so a cluster of any size costs the API server the same."""
+    """A worker that polls only on the control group's leader, so the API server's load is the same for any cluster."""
 
     name = "kubernetes.usher"
     idle_seconds = 5.0
@@ -27,7 +27,7 @@ class Usher:
     async def work(self) -> Progress:
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        notices = await self._lobby.claim(self._context.cluster)  # somebody may have made the Secret anew
+        notices = await self._lobby.claim(self._context.cluster)  # the Secret may have been recreated
         if not notices.asking:
             return Progress.IDLE
         pod = notices.asking[0]

@@ -1,4 +1,4 @@
-"""Keeps a rollback from leaving behind what the earlier release would misread, or never clean up."""
+"""Prevents a rollback from leaving data that the earlier release would misread or never clean up."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.upgrade.ports import WayBack
 
 @dataclass(frozen=True, slots=True)
 class GuardedWayBack:
-    """Implements `WayBack`."""
+    """Wraps the rollback of migrations with these checks and cleanups."""
 
     migrations: WayBack
     dr: DrParts

@@ -1,4 +1,4 @@
-"""Ends a node whose cluster has gone beyond its binary, and marks its data for the binary that starts next."""
+"""Stops a node whose binary is too old for its cluster, and records the data's version for the next binary."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class WindowWorker:
-    """It looks only at memory until a version changes. `on_outside` ends the node."""
+    """Reads only memory until a version changes. `on_outside` stops the node."""
 
     name = "node.window"
     idle_seconds = 5.0
@@ -60,7 +60,7 @@ class WindowWorker:
         return Progress.IDLE
 
     async def mark(self) -> None:
-        """Writes down the highest active version of the groups here. Raises StorageFailed, Corrupt."""
+        """Saves the highest active version of the local groups. Raises StorageFailed, Corrupt."""
         version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
         # A new replica climbs through all earlier versions, which says nothing about its cluster.
         if version != self._marked and version >= SERIES[0].version:
@@ -75,7 +75,7 @@ class WindowWorker:
             self._marked = version
 
     def _require_inside(self) -> None:
-        """Finds what the marker could not tell: this node was away, or its data is new."""
+        """Detects a version that the marker does not show, because this node was down or its data is new."""
         if not self._host.serves(CONTROL_GROUP):
             with suppress(NotFound):
                 failed = self._host.status(CONTROL_GROUP).failed
@@ -85,7 +85,7 @@ class WindowWorker:
 
 @asynccontextmanager
 async def watching_window(essentials: Essentials, metadata: Metadata) -> AsyncIterator[WindowWorker]:
-    """Marks the data a last time when the block ends: a rollback starts the earlier binary at once."""
+    """Saves the version once more on exit, because a rollback starts the earlier binary immediately."""
     worker = WindowWorker(
         host=metadata.host,
         meta=metadata.client,

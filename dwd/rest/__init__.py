@@ -1,1 +1,1 @@
-"""The REST API: objects for applications, the admin API as JSON, probes and metrics, on one listener."""
+"""The REST API: objects, SQL, the admin API as JSON, health probes and metrics. A request enters in `server`."""

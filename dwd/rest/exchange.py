@@ -1,4 +1,4 @@
-"""What a handler gets, free of any HTTP library. It gives back a `dwd.gateway.exchange.Reply`."""
+"""The input of a handler, independent of any HTTP library. A handler returns a `dwd.gateway.exchange.Reply`."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ _OF_BODY = ("content-length", "transfer-encoding", "content-md5")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Means:
-    """What every request is served with. `filling` bounds the buffers that bodies are received into."""
+    """The dependencies that all requests share. `filling` limits the buffers that receive request bodies."""
 
     objects: Objects
     clock: Clock

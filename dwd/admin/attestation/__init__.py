@@ -1,1 +1,1 @@
-"""Gathers reports of compliance and their evidence from all parts of a node."""
+"""Builds compliance reports and collects their evidence from all parts of a node."""

@@ -1,1 +1,1 @@
-"""The history of events, as operators ask for it."""
+"""Filters and reads cluster events for operators."""

@@ -1,4 +1,4 @@
-"""Reads the history. It is wanted most while the cluster is broken: then this node's own copy answers."""
+"""Reads cluster events. They matter most during an outage, so the local replica answers if the leader cannot."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LEADER_SECONDS = 2.0
 
 
 async def read_history(context: AdminContext, query: Query[A], *, led: bool = True) -> tuple[A, bool]:
-    """Returns the answer, and whether it may be stale. `led` False says that no leader is worth waiting for."""
+    """Returns the answer, and whether it may be stale. With `led` false, it does not wait for a leader."""
     meta, clock = context.meta, context.clock
     if led:
         try:

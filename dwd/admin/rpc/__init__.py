@@ -1,1 +1,1 @@
-"""The Admin service on the wire."""
+"""The gRPC servicers of the admin API."""

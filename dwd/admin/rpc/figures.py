@@ -1,6 +1,6 @@
-"""What the shards hold, as far as it is known: their leaders tell, or a copy tells what it was when it last knew.
+"""Collects shard statistics from the leaders, or the last known values from other replicas.
 
-Invariant: a sum over all shards is given only when every shard's leader told its part: what is not known is absent, and
+Invariant: a total over all shards is given only if every shard's leader has reported. An unknown value is absent,
 never 0.
 """
 
@@ -15,14 +15,14 @@ from dwd.base.ids import GroupId, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 FIGURES_SECONDS = 1.0
-"""A shard that cannot be counted in this time is left out: less than whoever asks this node waits for it."""
+"""A shard that takes longer to count is omitted. This is shorter than the caller's timeout."""
 SILENT_SECONDS = 3.0
-"""A leader that was not heard for so long may be none any more."""
+"""A leader that has been silent this long may no longer be the leader."""
 
 
 async def add_figures_here(context: AdminContext, reply: pb.NodeStatusReply) -> None:
-    """Tells the figures of the shards led here, and of those without a leader that have a copy here; their sums too,
-    which is what an earlier daemon adds up.
+    """Adds the statistics of the shards that this node leads, and of leaderless shards with a replica here. Also adds
+    the totals, which older daemons use.
     """
     here = frozenset(context.host.groups())
     found = await asyncio.gather(*(_figures(context, group) for group in context.meta.shards() if group in here))
@@ -53,7 +53,7 @@ async def _figures(context: AdminContext, group: GroupId) -> pb.ShardFigures | N
 
 
 def _is_orphaned(context: AdminContext, group: GroupId) -> bool:
-    """Whether a copy is here, and no leader that answers is known."""
+    """Returns whether this node has a replica of the group but knows no responsive leader."""
     if not context.host.serves(group):
         return False
     leader = context.host.leader_node(group)
@@ -67,7 +67,7 @@ def add_figures(
     *,
     buckets: int | None,
 ) -> None:
-    """The sums over all shards, or what is known instead. `buckets`: None where this copy of control is too old."""
+    """Adds the totals, or else the last known values. `buckets` is None if the control group's replica is stale."""
     told = [figures for answer in answers for figures in _told_by(answer)]
     reply.by_shard = True
     led = {figures.group: figures for figures in told if figures.leads}
@@ -86,8 +86,8 @@ def add_figures(
 
 
 def _told_by(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
-    """What a node tells of each shard. An earlier daemon tells sums over the shards that it leads: they count as those
-    of the first, so that sums over all shards are right.
+    """Returns a node's statistics per shard. An older daemon reports only totals for the shards that it leads. These
+    are attributed to its first shard, so that the cluster totals are correct.
     """
     if answer.by_shard or not answer.HasField("usage"):
         return answer.shards
@@ -125,7 +125,7 @@ def _add_last_known(reply: pb.ClusterStatusReply, shards: Sequence[GroupId], tol
 
 
 def _rank(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
-    """The least is to be believed first."""
+    """Returns a sort key that puts the most reliable report first."""
     return not figures.leads, not figures.HasField("age_seconds"), figures.age_seconds
 
 
@@ -138,7 +138,7 @@ def _sum(usage: pb.Usage, redundancy: pb.Redundancy, shards: Iterable[pb.ShardFi
 
 
 def buckets_known(context: AdminContext) -> int | None:
-    """How many there are; None where this copy of control may be out of date."""
+    """Returns the number of buckets, or None if the local replica of the control group may be stale."""
     try:
         context.meta.freshness.require()
         return len(context.meta.view.buckets())

@@ -1,4 +1,4 @@
-"""How far the blocks of a bucket hold what it promises, as messages: what a leader tells, and the sum of all."""
+"""Converts a bucket's redundancy to and from messages: each leader's report, and the total."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.pb.admin.v1 import heal_pb2 as pb
 
 
 def holding_here(context: AdminContext, bucket: str) -> pb.BucketHoldingReply:
-    """Tells how the shards this node leads hold the bucket's promise."""
+    """Reports the bucket's redundancy in the shards that this node leads."""
     reply = pb.BucketHoldingReply(bucket=bucket)
     for found in context.healing.walker.survival(bucket):
         reply.shards.add(
@@ -24,7 +24,7 @@ def holding_here(context: AdminContext, bucket: str) -> pb.BucketHoldingReply:
 
 
 def survival(shard: pb.ShardHolding) -> Survival:
-    """Reads what a leader said of one of its shards."""
+    """Decodes a leader's report on one of its shards."""
     return Survival(
         group=GroupId(shard.group),
         rows_tell=shard.rows_tell,
@@ -34,7 +34,7 @@ def survival(shard: pb.ShardHolding) -> Survival:
 
 
 def encode_holding(bucket: str, found: BucketHolding) -> pb.BucketHoldingReply:
-    """Writes what all leaders together said; figures nobody knows are 0."""
+    """Encodes the combined reports of all leaders. Unknown counts are 0."""
     stored = sorted((found.stored or {}).items(), key=lambda one: (-one[1], one[0].profile))
     known = not found.unknown
     return pb.BucketHoldingReply(

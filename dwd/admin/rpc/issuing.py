@@ -1,4 +1,4 @@
-"""Asking this node's own daemon for an operator's certificate: the caller's side of IssueOperator."""
+"""The client side of IssueOperator, which requests an operator certificate from the local daemon."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Admitted:
 
 
 class _Here:
-    """A directory of one node, for which it answers whatever is asked."""
+    """A directory that returns the same address for every node."""
 
     def __init__(self, address: str) -> None:
         self._address = address
@@ -40,7 +40,7 @@ class _Here:
 async def ask_for_operator(
     credential: Credential, node: NodeId, address: str, *, name: str, role: str, request: bytes
 ) -> Admitted:
-    """Have the daemon of `node`, which runs here, admit an operator. Raises what it answers, Unavailable."""
+    """Asks the local daemon, `node`, to add an operator. Raises the daemon's error, or Unavailable."""
     channels = Channels(credential, _Here(address))
     try:
         stub = operators_pb2_grpc.OperatorsStub(channels.to(node))

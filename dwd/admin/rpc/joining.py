@@ -1,4 +1,4 @@
-"""Asking a running cluster to let this node in: the joiner's side of the Join call."""
+"""The client side of Join, which asks a running cluster to admit this node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.security.tokens import JoinToken
 JOIN_SECONDS = 15.0
 UNREACHABLE = "see whether these addresses are reachable from here; repeating the join is safe"
 ROTATED = "if the authority was rotated since, make a new token: `dwctl node join-token`; compare the clocks"
-"""Where nodes answer that the token's authority does not vouch for."""
+"""The hint for nodes whose certificates were not signed by the token's authority."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +32,7 @@ class Admitted:
 
 
 class _Nobody:
-    """A directory without nodes: a joiner calls addresses."""
+    """An empty directory. A joining node dials addresses, not node ids."""
 
     def address(self, node_id: NodeId) -> str:
         raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")

@@ -1,4 +1,4 @@
-"""The cluster's health in one word, and a sentence for each thing that is not as it should be."""
+"""Summarizes the cluster's health in one word, with one sentence for each problem."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
 def judge(reply: pb.ClusterStatusReply) -> None:
-    """Fills in health, reasons, and whether all is redundant: where that is not known it stays absent."""
+    """Fills in the health, its reasons, and `fully_redundant`, which stays unset if unknown."""
     unled = [group.group for group in reply.groups if not group.leader]
     leaderless = [f"group {group} ({group_kind(group)}) has no leader" for group in unled if group != AUDIT_GROUP]
     if not reply.layout_epoch:
@@ -50,7 +50,7 @@ def judge(reply: pb.ClusterStatusReply) -> None:
 
 
 def shards_named(groups: Iterable[int]) -> str:
-    """Names them: "shard 1", "shards 1, 2"."""
+    """Returns text such as "shard 1" or "shards 1, 2"."""
     numbers = [str(group) for group in groups]
     return f"shard{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}"
 
@@ -84,7 +84,7 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 
 def _of_trail(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
-    """The cluster goes on without its trail, so it is degraded and not unavailable."""
+    """The cluster keeps running without its audit log, so it counts as degraded and not as unavailable."""
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: access that must be audited first is refused"
     for node in reply.nodes:

@@ -1,4 +1,4 @@
-"""The cluster as `dwctl why` sees it: from the status of all nodes and of healing, asked now."""
+"""Takes the cluster snapshot for `dwctl why` from the current status of all nodes and of healing."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def with_wishes(
 def seen_of(
     found: admin_pb2.ClusterStatusReply, heal: heal_pb2.HealStatusReply, silence: Callable[[str], float]
 ) -> Seen:
-    """`silence`: the seconds since a node was heard here, infinity for one that never was."""
+    """`silence` returns the seconds since the last contact with a node, or infinity if there was none."""
     names = {node.id: node.name or node.id for node in found.nodes}
     now_ms, degraded = found.now_unix_ms, found.redundancy
     return Seen(

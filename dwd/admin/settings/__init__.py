@@ -1,1 +1,1 @@
-"""What operators do with the settings of the cluster: look, explain, change, roll back."""
+"""Reads, validates, changes and rolls back cluster settings."""

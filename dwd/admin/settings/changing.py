@@ -1,7 +1,7 @@
-"""The one way in which operators change settings: judge against a version, then commit if it still is the newest.
+"""Makes every operator change to settings: validates it against a version, and commits if that is still the latest.
 
-Invariants: no change is committed on top of a version that it was not judged against. So two operators cannot
-bring about a contradiction that either of them alone would have been refused.
+Invariants: a change is committed only on top of the version that it was validated against. So two operators cannot
+together create a contradiction that would have been rejected from either alone.
 """
 
 from __future__ import annotations
@@ -31,20 +31,20 @@ from dwd.settings.keys import split_key
 from dwd.settings.proposal import Proposal
 
 ATTEMPTS = 10
-"""How often a change is judged anew because others changed other settings meanwhile."""
+"""How many times a change is validated when other settings keep changing concurrently."""
 CHANGES_TOLD = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """A change that was judged against `version`."""
+    """A change that was validated against `version`."""
 
     version: int
     proposal: Proposal
     reason: str = ""
     notes: tuple[str, ...] = ()
     pinned: bool = False
-    """It would mean something else on a later version, so any change that comes between refuses it."""
+    """The plan would mean something else on a later version, so any concurrent change makes it fail."""
 
 
 Planner = Callable[[Snapshot], Plan]
@@ -68,12 +68,12 @@ def wish(
 
 
 async def change(context: AdminContext, wishes: Collection[SettingEdit], *, by: str) -> None:
-    """Makes all of the edits or none. Raises what `plan_wishes` and `carry_out` raise."""
+    """Applies all of the edits or none. Raises whatever `plan_edits` and `apply_plan` raise."""
     await carry_out(context, lambda snapshot: plan_wishes(context, wishes, snapshot), by=by)
 
 
 def plan_wishes(context: AdminContext, wishes: Collection[SettingEdit], snapshot: Snapshot) -> Plan:
-    """Raises InvalidArgument settings.twice, settings.ineffective, and what `judged` raises."""
+    """Raises InvalidArgument settings.twice, settings.ineffective, and whatever `check_edits` raises."""
     edits = {edit.key: edit.value for edit in wishes}
     if twice := [edit.key for edit in wishes if edits[edit.key] != edit.value]:
         message = f"{key_words(context, twice[0])} is given two values"
@@ -98,7 +98,7 @@ def judged(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) 
 
 
 async def planned(context: AdminContext, planner: Planner, *, expected: int | None = None) -> Plan:
-    """Changes nothing. Raises Conflict settings.changed unless the settings stand at the `expected` version."""
+    """Changes nothing. Raises Conflict settings.changed unless the settings are at the `expected` version."""
     snapshot = await read_snapshot(context)
     if expected is not None and expected != snapshot.version:
         raise _changed(context, snapshot, snapshot.after(expected))
@@ -108,9 +108,9 @@ async def planned(context: AdminContext, planner: Planner, *, expected: int | No
 async def carry_out(
     context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
 ) -> tuple[Plan, int]:
-    """Returns what was done, and the version afterwards. This node's copy of control has it by then.
+    """Returns the applied plan and the new version, once the local replica of the control group has it.
 
-    Raises Conflict settings.changed where somebody else changed one of the same values meanwhile, or any value since
+    Raises Conflict settings.changed if someone else changed one of the same values concurrently, or any value since
     the `expected` version.
     """
     reason = kept_remark(reason, "settings.reason")
@@ -147,7 +147,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
 
 
 def _depots_left(proposal: Proposal) -> Iterable[SetSetting]:
-    """Writes the row of a depot again when a class ceases to use it: its remote is kept for a while from then on."""
+    """Rewrites a tier's row when a storage class stops using it. That starts the grace period of its remote."""
     left = filter(is_depot, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
 

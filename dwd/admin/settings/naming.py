@@ -1,4 +1,4 @@
-"""Settings and scopes as operators name them."""
+"""Resolves and formats the names of settings and scopes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _IN_THE_BUCKET = {
     DEFAULT_COMPRESSION: "set",
     DEFAULT_ENCRYPTION: "set",
 }
-"""What a bucket keeps in its own row, with the verb that changes it: stored objects and shards depend on those."""
+"""Settings that a bucket stores in its own row because objects and shards depend on them, with their dwctl verbs."""
 
 
 def setting_named(context: AdminContext, name: str) -> AnySetting:
@@ -84,7 +84,7 @@ def key_words(context: AdminContext, key: str) -> str:
 
 
 def text_words(key: str, text: str) -> str:
-    """Returns a stored text as people read it. The setting may be one that this daemon does not know."""
+    """Formats a stored value for display. The setting may be unknown to this daemon."""
     setting = CATALOGUE.get(split_key(key)[0])
     return setting.shown(text) if setting else text
 

@@ -1,1 +1,1 @@
-"""The state of the cluster as gauges, so that rules can judge what `dwctl status` and `dwctl doctor` show."""
+"""Exports cluster state as gauges, so that alert rules can evaluate what `dwctl status` and `dwctl doctor` show."""

@@ -1,1 +1,1 @@
-"""What SQL needs of the admin API: roles, scopes and other nodes."""
+"""Connects SQL to the admin API's roles and scopes, and to other nodes."""

@@ -1,4 +1,4 @@
-"""Blocks: which fragments are away, and what their repair waits for."""
+"""Explains a block: which fragments are unavailable, and what their repair waits for."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ _REPAIRS = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockSeen:
-    """A block by its row. `devices` hold its fragments. `verdict` is None where no device has any, as in a depot, and
-    while its layout is not known here.
+    """A block as its row describes it. `devices` hold its fragments. `verdict` is None if no device has any, as in a
+    remote tier, or if this node does not know the block's layout yet.
     """
 
     id: str

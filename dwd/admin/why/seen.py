@@ -1,4 +1,4 @@
-"""The cluster as its nodes tell it now: what explanations go by, so that none repeats what was believed long ago."""
+"""A snapshot of the cluster as its nodes report it now. Explanations use it so that they never show stale state."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from dwd.base.ids import group_kind
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSeen:
-    """`state` is "up" for a node that answered, else "down" or "unreachable". `silent_seconds`: since it was heard
-    last, None where nobody can say. `full` says why; it is empty for a node that has space.
+    """`state` is "up" if the node answered, else "down" or "unreachable". `silent_seconds` is the time since the last
+    contact, or None if unknown. `full` says why the node is full, and is empty if it has space.
     """
 
     id: str
@@ -47,7 +47,7 @@ class DeviceSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupSeen:
-    """`leader` is the name of a node, empty when nobody knows one. `members`: (name of the node, state)."""
+    """`leader` is a node name, or empty if no leader is known. `members` holds (node name, state) pairs."""
 
     group: int
     leader: str
@@ -73,7 +73,7 @@ class ParkedSeen:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Seen:
-    """`degraded`: blocks that are not fully redundant, None where that is not known."""
+    """`degraded` counts the blocks that are not fully redundant, and is None if unknown."""
 
     name: str
     health: str

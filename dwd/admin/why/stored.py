@@ -24,12 +24,12 @@ from dwd.placement.core.profiles import parse_scheme
 SHARD_SECONDS = 4.0
 ASKED_AT_ONCE = 16
 BLOCKS_MAX = 256
-"""So many blocks of an object are judged: its first gigabyte, or more."""
+"""The number of an object's blocks that are checked. They cover at least its first gigabyte."""
 REASONS_MAX = 12
 
 
 async def explain_object(context: AdminContext, seen: Seen, bucket: str, key: str) -> Explanation:
-    """Raises NotFound, and what the shard raises although it has a leader."""
+    """Raises NotFound, and any error from a shard that has a leader."""
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
     if not seen.is_led(shard):
@@ -59,7 +59,7 @@ def _shared_by(reason: Reason, blocks: int) -> Reason:
 
 
 async def explain_block(context: AdminContext, seen: Seen, wanted: str) -> Explanation:
-    """Asks the shards, because an id does not tell whose block it is. Raises NotFound."""
+    """Queries the shards, because a block id does not identify its shard. Raises NotFound."""
     query, deadline = FindBlocks(blocks=(BlockId(bytes.fromhex(wanted)),)), context.deadline(SHARD_SECONDS)
     shards = iter(context.meta.shards())
     found: list[block.BlockSeen] = []

@@ -1,4 +1,4 @@
-"""Keeps lists short: pages of what the admin API tells at once, and what it does not have."""
+"""Paginates lists that the admin API returns whole, and handles items that it does not find."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ROWS = 50
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Window:
-    """Some rows of a list. `earlier` and `later` are the addresses of its neighbours, and empty at the ends."""
+    """One page of a list. `earlier` and `later` are the URLs of the adjacent pages, and are empty at the ends."""
 
     rows: Sequence[Any]
     told: str

@@ -1,1 +1,1 @@
-"""Where the console meets generated code: its calls of the admin API, and the service that makes links."""
+"""The console's calls to the admin API, and the service that creates sign-in links."""

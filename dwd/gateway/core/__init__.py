@@ -1,1 +1,1 @@
-"""S3 without I/O: requests to typed values, signatures, checksums, preconditions, documents."""
+"""The S3 protocol without I/O: request parsing, signatures, checksums, preconditions and XML documents."""

@@ -1,7 +1,7 @@
 """Preconditions of reads and writes.
 
-Reads are judged here against what was found; writes and copies only read their conditions here: the state machine
-judges them, so that they are atomic.
+The conditions of reads are evaluated here. Those of writes and copies are only parsed here: the state machine
+evaluates them, so that they are atomic.
 
 Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
 """
@@ -86,7 +86,7 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
 
 
 def deletion_sighting(headers: Mapping[str, str], *, version: str) -> Sighting | None:
-    """What a DELETE wants the object to be beyond If-Match, or the version to be at all; None where it does not say.
+    """Returns a DELETE's conditions on a version, or on the object beyond If-Match. Returns None if it has none.
     Raises InvalidArgument s3.invalid_argument.
     """
     modified, size = headers.get(_IF_MODIFIED), headers.get(_IF_SIZE)
@@ -97,7 +97,7 @@ def deletion_sighting(headers: Mapping[str, str], *, version: str) -> Sighting |
 
 
 def sighting(etag: str | None, modified: str | None, size: str | None) -> Sighting:
-    """From texts as clients send them. Raises InvalidArgument s3.invalid_argument."""
+    """Parses a condition from the strings that clients send. Raises InvalidArgument s3.invalid_argument."""
     seconds, count = _date(modified), None if size is None else parse_number(size)
     if (modified is not None and seconds is None) or (size is not None and count is None):
         raise InvalidArgument("s3.invalid_argument", "A condition names a size or a date that is none.")

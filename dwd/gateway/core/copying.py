@@ -1,4 +1,4 @@
-"""What a copy copies: x-amz-copy-source and its conditions, and the metadata directive.
+"""Parses x-amz-copy-source, its conditions, and the metadata and tagging directives.
 
 Source: AWS CopyObject, UploadPartCopy.
 """

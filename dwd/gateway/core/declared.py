@@ -1,4 +1,4 @@
-"""What a request says of its body's digests, and what an answer says of a stored one.
+"""Parses the digest headers of requests, and builds the checksum headers of responses.
 
 Source: AWS "Checking object integrity in Amazon S3".
 """
@@ -19,7 +19,7 @@ _CHECKSUM_HEADERS = frozenset(
 
 @passing
 class Declared:
-    """What a request says of its body's digests."""
+    """The digests that a request declares for its body."""
 
     md5: bytes | None = None
     kind: ChecksumKind | None = None
@@ -30,8 +30,7 @@ class Declared:
 
 
 def read_declared(headers: Mapping[str, str], *, own_checksum: bool = True) -> Declared:
-    """Content-MD5 alone where x-amz-checksum-* is not of the body (`own_checksum`).
-
+    """Reads only Content-MD5 if `own_checksum` is false, which means that x-amz-checksum-* does not cover the body.
     Raises InvalidArgument s3.invalid_digest, s3.invalid_request.
     """
     md5: bytes | None = None
@@ -94,7 +93,7 @@ def parse_kind(text: str, field: str) -> ChecksumKind:
 
 
 def checksum_headers(checksum: Checksum, *, whole: Checksum | None = None) -> dict[str, str]:
-    """The headers that tell a client of a stored checksum; of a part's, the type is that of the `whole` object's."""
+    """Returns the headers for a stored checksum. For a part, the checksum type is that of the `whole` object."""
     return {
         HEADER_OF[checksum.kind]: checksum.value,
         "x-amz-checksum-type": "COMPOSITE" if (whole or checksum).composite else "FULL_OBJECT",

@@ -111,7 +111,7 @@ def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = Fal
 
 
 def refuse_wish(headers: Mapping[str, str]) -> None:
-    """Of requests that store nothing anew. Raises InvalidArgument s3.invalid_argument."""
+    """Rejects encryption options on a request that stores no new object. Raises InvalidArgument s3.invalid_argument."""
     for name in (_SSE, _KMS_KEY, _CONTEXT):
         if name in headers:
             raise _invalid(name, f"{name} header is not supported for this operation.")

@@ -1,4 +1,4 @@
-"""Object lock in requests and answers: a bucket's rule, the retention and the legal hold of a version.
+"""Parses and renders Object Lock data: a bucket's rule, and a version's retention and legal hold.
 
 Source: AWS PutObjectLockConfiguration, PutObjectRetention, PutObjectLegalHold; "Locking objects with Object Lock".
 """
@@ -24,7 +24,7 @@ _ASKED = tuple(_PREFIX + name for name in ("mode", "retain-until-date", "legal-h
 
 
 def read_rule(data: bytes) -> Work[LockRule]:
-    """Of an ObjectLockConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_retention_period."""
+    """Parses an ObjectLockConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_retention_period."""
     tree = yield from parse_document(data, "ObjectLockConfiguration")
     if text_of(tree, "ObjectLockEnabled") != "Enabled":
         raise malformed("ObjectLockEnabled must be Enabled")
@@ -69,7 +69,7 @@ def rule_document(rule: LockRule) -> bytes:
 
 
 def read_retention(data: bytes) -> Work[Lock]:
-    """Of a Retention document; an empty one takes the retention away. Raises InvalidArgument s3.malformed_xml."""
+    """Parses a Retention document. An empty one removes the retention. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "Retention")
     _refuse_event_hold(tree)
     mode, until = text_of(tree, "Mode"), text_of(tree, "RetainUntilDate")
@@ -90,7 +90,7 @@ def retention_document(lock: Lock) -> bytes:
 
 
 def read_hold(data: bytes) -> Work[bool]:
-    """Of a LegalHold document. Raises InvalidArgument s3.malformed_xml."""
+    """Parses a LegalHold document. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "LegalHold")
     hold = _HOLDS.get(text_of(tree, "Status") or "")
     if hold is None:
@@ -103,7 +103,7 @@ def hold_document(lock: Lock) -> bytes:
 
 
 def header_lock(headers: Mapping[str, str], now_ms: int) -> Lock | None:
-    """What an upload asks for; None: nothing. Raises InvalidArgument s3.invalid_argument."""
+    """Returns the lock that an upload requests, if any. Raises InvalidArgument s3.invalid_argument."""
     mode, until, hold = map(headers.get, _ASKED)
     if mode is None and until is None and hold is None:
         return None
@@ -123,7 +123,7 @@ def header_lock(headers: Mapping[str, str], now_ms: int) -> Lock | None:
 
 
 def lock_headers(lock: Lock) -> dict[str, str]:
-    """Of a version that is or was locked."""
+    """Returns the response headers for a version that is or was locked."""
     headers = {_PREFIX + "legal-hold": "ON"} if lock.hold else {}
     if lock.mode is not LockMode.NONE:
         headers[_PREFIX + "mode"] = lock.mode.name

@@ -75,8 +75,8 @@ def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
 
 
 def judge_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeRange | None:
-    """What the policy says of the file's length. Raises InvalidArgument s3.invalid_policy for what is no policy,
-    PermissionDenied s3.policy_refuses for a form that it does not allow.
+    """Returns the file sizes that the policy allows. Raises InvalidArgument s3.invalid_policy for a malformed policy,
+    and PermissionDenied s3.policy_refuses for a form that it does not allow.
     """
     policy = _decode(encoded)
     expiration = policy.get("expiration")

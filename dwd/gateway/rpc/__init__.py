@@ -1,1 +1,1 @@
-"""The parts of the gateway that speak gRPC."""
+"""The parts of the S3 API that use gRPC."""

@@ -1,1 +1,1 @@
-"""The S3 operations, one file per resource and verb: typed request in, calls on the objects port, reply out."""
+"""The S3 operations, one module per resource and HTTP method. `table` maps each operation to its handler."""

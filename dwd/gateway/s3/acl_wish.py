@@ -1,4 +1,4 @@
-"""The list that PutBucketAcl and PutObjectAcl ask for: in headers, or in the body."""
+"""Reads the ACL of a PutBucketAcl or PutObjectAcl request from its headers or its body."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.runtime.turns import in_turns
 
 
 async def wished_acl(exchange: Exchange) -> AclWish:
-    """Raises InvalidArgument s3.missing_acl, s3.unexpected_content, and what makes a list invalid."""
+    """Raises InvalidArgument s3.missing_acl, s3.unexpected_content, and the errors of an invalid ACL."""
     wish = read_acl_headers(exchange.head.headers)
     data = await exchange.body().read_all(DOCUMENT_BYTES_MAX)
     if wish is None:

@@ -1,4 +1,4 @@
-"""What a request says of the object that it stores: metadata, tags, lock, class. Shared by all ways to store one."""
+"""Reads the metadata, tags, lock and storage class from any request that stores an object."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dwd.objects.values import ObjectHeaders, as_copied
 
 
 def described(exchange: Exchange) -> ObjectHeaders:
-    """Of an object whose bytes come with the request or after it. Raises InvalidArgument."""
+    """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
     headers = exchange.head.headers
     said, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
     lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
@@ -29,7 +29,7 @@ def described(exchange: Exchange) -> ObjectHeaders:
 
 
 def described_copy(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
-    """Makes what is said of a copy out of what its source says, by the directives. Raises InvalidArgument."""
+    """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
     said = described(exchange)
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 

@@ -1,4 +1,4 @@
-"""What GET and HEAD of an object share: what S3 lets a request select, and the headers that tell of it.
+"""Parses the selection and builds the response headers for a GET or HEAD of an object.
 
 Source: AWS GetObject, HeadObject.
 """
@@ -44,7 +44,7 @@ def read_selection(exchange: Exchange) -> Selection:
 def answer_headers(
     exchange: Exchange, selection: Selection, info: ObjectInfo, span: ByteRange, checksum: Checksum | None
 ) -> dict[str, str]:
-    """All headers but the length. `checksum`: of what is sent."""
+    """Returns all headers except Content-Length. `checksum` covers the bytes that are sent."""
     headers = entity_headers(info)
     if info.encryption is not NOT_ENCRYPTED:
         headers |= encryption_headers(info.encryption, exchange.head.headers, info.headers.kms)

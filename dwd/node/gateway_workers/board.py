@@ -1,9 +1,9 @@
-"""Shared memory in which the daemon shows its workers that control has changed.
+"""Shared-memory counters with which the daemon signals changes in the control group to its workers.
 
-    [number of control's live database u64] then for each `Part` [how often it changed u64], in native order
+    [number of the live control database u64] then for each `Part` [change count u64], in native order
 
-Invariant: a change stands here before its command is answered. So a key that was revoked through this node is refused
-by the next request in every worker, and no message has to arrive first.
+Invariant: a change is counted here before its command is answered. So every worker rejects a key that was revoked
+through this node from the next request on, without waiting for a message.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class Board:
         self._lock = threading.Lock()
 
     def post(self, parts: frozenset[Part], live: int) -> None:
-        """Shows that these parts changed. Any thread may call it, also after `close`."""
+        """Increments the counters of these parts. Any thread may call it, even after `close`."""
         with self._lock:
             self._numbers[0] = max(live, self._numbers[0])
             for part in parts:
@@ -40,7 +40,7 @@ class Board:
 
 
 class BoardReader:
-    """A worker's side. `live` is the number of control's database at the last look."""
+    """A worker's side. `live` is the number of the control database at the last call of `look`."""
 
     def __init__(self, descriptor: int) -> None:
         self._memory = mmap.mmap(descriptor, _BYTES, access=mmap.ACCESS_READ)

@@ -72,7 +72,7 @@ _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Ve
 
 @dataclass(frozen=True, slots=True)
 class Called:
-    """What a handler is given. The deadline is on its own monotonic clock."""
+    """The input of a handler. The deadline is on the handler's own monotonic clock."""
 
     subject: int
     payload: bytes
@@ -113,7 +113,7 @@ class Line:
 
 
 async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock, tasks: Tasks) -> None:
-    """Serves a line until the other process is gone. Handlers begin in the order of their calls."""
+    """Serves an `IpcClient` until its process exits. Handlers start in the order of their calls."""
 
     async def answer(request: memoryview) -> Pieces:
         verb, subject, seconds, traced = _HEAD.unpack_from(request)

@@ -1,6 +1,6 @@
-"""A worker's way to the devices of its own node: Unix sockets, which need neither TLS nor a ticket.
+"""Connects a worker to its own node's devices over Unix sockets, which need neither TLS nor a ticket.
 
-For each stream the worker makes a pair of sockets, and hands one end to the daemon through the hatch. The hatch is a
+For each stream the worker creates a socket pair, and sends one end to the daemon over the local socket. That is a
 datagram socket that the worker has inherited.
 """
 
@@ -24,7 +24,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class HatchDialer(BulkDialer):
-    """Reaches the node `own` through the hatch, and every other as a daemon does."""
+    """Dials the node `own` through the local socket, and all other nodes as a daemon does."""
 
     def __init__(self, channels: Channels, mode: BulkMode, own: NodeId, hatch: socket.socket) -> None:
         super().__init__(channels, mode)

@@ -59,7 +59,7 @@ class Orders(_Message):
 
 
 class News(_Message):
-    """What only the daemon knows. A pulse carries it when it has changed."""
+    """The state that only the daemon knows. A heartbeat carries it when it has changed."""
 
     credential: Credential
     addresses: dict[NodeId, str]
@@ -67,11 +67,11 @@ class News(_Message):
     """The number of the live database and the active version, for each sound replica on this node."""
     objectives: tuple[Objective, ...] = ()
     suspects: frozenset[str] = frozenset()
-    """Whose requests the daemon wants to see."""
+    """The callers whose requests must be forwarded to the daemon."""
 
 
 class Findings(_Message):
-    """The answer to a pulse: what has come up in a worker since the last one."""
+    """The reply to a heartbeat, with everything that the worker has collected since the last one."""
 
     metrics: Increments
     reports: list[Report]
@@ -86,7 +86,7 @@ class Findings(_Message):
     silent: frozenset[NodeId] = frozenset()
     """The nodes that have not answered the worker."""
     more: bool
-    """Not everything found room in this message."""
+    """More data is waiting that did not fit in this message."""
     active: int
     leaving: bool
     """Somebody has sent the worker SIGTERM."""
@@ -104,7 +104,7 @@ class Step(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Passed:
-    """A request that is passed on. Its texts may hold bytes that are no UTF-8, which only `json` keeps."""
+    """A forwarded request. Its strings may hold invalid UTF-8, which only `json` preserves."""
 
     target: str = field(repr=False)
     headers: dict[str, str] = field(repr=False)

@@ -1,4 +1,4 @@
-"""What workers and their daemon tell each other of requests, so that only the daemon needs checks and observers."""
+"""Reports a worker's requests to its daemon, so that only the daemon needs checks and observers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _UNSEEN = counter(
 
 
 class Finished:
-    """The requests that a worker has finished since the last pulse. `add` is its only observer."""
+    """The requests that a worker has finished since the last heartbeat. `add` is the worker's only observer."""
 
     def __init__(self) -> None:
         self._waiting = deque[tuple[object, ...]]()

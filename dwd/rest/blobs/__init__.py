@@ -1,1 +1,1 @@
-"""Objects for applications without an S3 client: one module an operation, with its declaration and its handler."""
+"""The object API for applications without an S3 client. Each operation has a module that declares and handles it."""

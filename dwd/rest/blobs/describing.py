@@ -1,6 +1,6 @@
-"""What requests and answers say of a blob besides its bytes: headers, parameters and the document of one.
+"""Blob metadata in requests and responses: headers, parameters and the JSON document.
 
-User metadata goes by `X-Meta-NAME` here and by `x-amz-meta-NAME` in S3: it is the same.
+`X-Meta-NAME` here and `x-amz-meta-NAME` in S3 refer to the same user metadata.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ def blob_of(info: ObjectInfo) -> Blob:
 
 
 def blob_headers(info: ObjectInfo) -> dict[str, str]:
-    """Of an answer that carries the blob, or would; without its length."""
+    """Returns the response headers for a GET or HEAD, except Content-Length."""
     found = {
         (f"X-Meta-{name.removeprefix(_S3_META)}" if name.startswith(_S3_META) else name): value
         for name, value in entity_headers(info).items()
@@ -103,7 +103,7 @@ def version_header(version: str) -> dict[str, str]:
 
 
 def stored_headers(headers: Mapping[str, str]) -> ObjectHeaders:
-    """What a request says of the blob that it stores. Raises InvalidArgument."""
+    """Returns the request headers to store with the blob. Raises InvalidArgument."""
     told = {name: value for name, value in headers.items() if name in _KEPT}
     told |= {_S3_META + name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
     return read_object_headers(told)

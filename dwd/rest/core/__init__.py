@@ -1,1 +1,1 @@
-"""What the REST API decides without I/O: routes, limits, problems, its own description."""
+"""The REST API's logic without I/O: routing, limits, problem documents and the OpenAPI description."""

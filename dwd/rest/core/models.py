@@ -1,4 +1,4 @@
-"""Queries and JSON bodies as pydantic models: one declaration checks what comes and tells callers what may come."""
+"""Pydantic models for query strings and JSON bodies. One declaration both validates and documents the input."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""What the REST API says of itself: operations, their parameters, bodies and answers, as OpenAPI puts them.
+"""Describes the REST API's operations, parameters, bodies and responses in OpenAPI's terms.
 
-Schemas are JSON Schema (2020-12), which OpenAPI 3.1 takes as they are; those with a name stand in `schemas` once and
-are referred to.
+Schemas are JSON Schema (2020-12), which OpenAPI 3.1 accepts unchanged. Named schemas appear once in `schemas` and
+are referenced elsewhere.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ REFERENCE = "#/components/schemas/"
 
 
 class Place(Enum):
-    """Where a parameter stands."""
+    """The part of a request that carries a parameter."""
 
     PATH = "path"
     QUERY = "query"

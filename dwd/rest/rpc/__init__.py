@@ -1,1 +1,1 @@
-"""The admin API as JSON: routes, requests and answers made of the descriptors that gRPC goes by."""
+"""The admin API as JSON. Routes, requests and responses are derived from the gRPC descriptors."""

@@ -1,1 +1,1 @@
-"""SQL for whoever has a token: in pages of JSON, or as a stream of JSON lines or of Arrow."""
+"""The SQL endpoints for token holders. Results are JSON pages, or a stream of JSON lines or Arrow."""

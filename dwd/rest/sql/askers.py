@@ -1,4 +1,4 @@
-"""Tells who asks, for a query that comes with a token."""
+"""Identifies the caller of a query that is authenticated by a token."""
 
 from __future__ import annotations
 

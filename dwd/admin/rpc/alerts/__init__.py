@@ -1,1 +1,1 @@
-"""The services of alerts and of their channels."""
+"""The Alerts and AlertChannels services."""

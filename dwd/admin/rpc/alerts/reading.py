@@ -1,4 +1,4 @@
-"""Answers the questions about alerts, from the quorum or from this node's copy."""
+"""Answers alert queries from the quorum or from the local replica."""
 
 from __future__ import annotations
 
@@ -44,13 +44,13 @@ async def list_alerts(desk: AlertDesk, request: pb.ListAlertsRequest) -> pb.List
 
 
 async def worst_alerts(desk: AlertDesk, most: int) -> list[pb.AlertInfo]:
-    """Returns those that have fired, by this node's copy."""
+    """Returns the alerts that have fired, according to the local replica."""
     look = await desk.look(nearby=True)
     return await in_turns(alert_infos(look, [one for one in look.alerts if one.state is not State.PENDING][:most]))
 
 
 async def count_alerts(desk: AlertDesk) -> admin_pb2.AlertCounts:
-    """Goes by this node's copy."""
+    """Counts the alerts in the local replica."""
     look = await desk.look(nearby=True)
 
     def heading(alert: Alert) -> str:
@@ -98,7 +98,7 @@ async def list_history(desk: AlertDesk, request: pb.ListAlertHistoryRequest) -> 
 
 
 async def list_rules(context: AdminContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
-    """Only the leader of control knows what it could not judge, so it is asked first."""
+    """Asks the control group's leader first, because only it knows which rules could not be evaluated."""
     leader, desk = context.host.leader_node(CONTROL_GROUP), context.alerts
     if leader and leader != context.node and not forwarded:
         with suppress(DwError):

@@ -1,1 +1,1 @@
-"""The calls about controls, reports, evidence, access reviews and incidents."""
+"""The services for compliance controls, reports, evidence, access reviews and incidents."""

@@ -1,1 +1,1 @@
-"""The calls about the audit trail."""
+"""The Audit service, which queries and manages the audit log."""

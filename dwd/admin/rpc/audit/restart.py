@@ -1,7 +1,4 @@
-"""Begins a new trail after all replicas of the old one were lost.
-
-Invariant: there is never a second group. Every node of the cluster must say itself that it has no replica.
-"""
+"""Starts a new audit log after all replicas of the old one were lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers questions about settings: their values, the story of one, their history."""
+"""Lists the values and versions of cluster settings, and explains where a value comes from."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Takes the calls of self-tests through the checks of the admin API. They enter behind TLS and the check of roles."""
+"""Runs the calls of self-tests through the admin API's middleware. They skip TLS and the role check."""
 
 from __future__ import annotations
 

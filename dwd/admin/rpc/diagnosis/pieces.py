@@ -28,11 +28,11 @@ MACHINE = "machine.json"
 PIECE_SECONDS = LOOK_SECONDS + 2.0
 PIECE_BYTES_MAX = 2 * MIB
 CALLED_MAX = 16
-"""A node tries so many others. In a larger cluster every pair would be too many."""
+"""The number of peers that a node probes. Probing every pair would cost too much in a larger cluster."""
 
 
 async def piece(context: AdminContext, node: NodeId, name: str) -> pb.Piece:
-    """Makes the piece here, or has its node make it. Raises NotFound, and what calling raises."""
+    """Builds the file locally, or fetches it from `node`. Raises NotFound and RPC errors."""
     if node != context.node:
         stub = stub_of(context, node, Lane.URGENT if name == MACHINE else Lane.BULK)
         return await call(stub.GetPiece, pb.GetPieceRequest(name=name), seconds=PIECE_SECONDS, mutation=False)

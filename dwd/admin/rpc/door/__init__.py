@@ -1,1 +1,1 @@
-"""Takes calls of the admin API through the seam, whether they come by gRPC, by REST, from the console or a runbook."""
+"""Runs admin API calls through the middleware, whether they come from gRPC, REST, the console or a runbook."""

@@ -1,4 +1,4 @@
-"""Describes a call of the admin API as a request, and carries it out between the steps of the seam."""
+"""Describes an admin API call as a `Request`, and executes it inside the middleware chain."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from dwd.doors.seam import Seam
 _NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Keys/SetBucketAtRest"})
 _WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
 _TARGETS = ("name", "id", "job", "kind", "user", "node")
-"""The first of these fields that a message has names what an administrative act is about."""
+"""The first of these fields that a message has names the target of the audit event."""
 
 
 def effect_of(method: str) -> Effect:
-    """What every role may call only looks. Whatever else has no effect in its row is recorded."""
+    """Returns the method's declared effect. Without one, the method is audited unless every role may call it."""
     access = METHODS[PREFIX + method]
     if access.effect is not None:
         return access.effect
@@ -36,7 +36,7 @@ def call_of(caller: Request, method: str) -> Request:
 
 
 def describe(request: Request, message: Message) -> None:
-    """Fills in what the message says. Of a stream that is the first message."""
+    """Fills in the request from the message. For a stream, pass the first message."""
     request.message = message
     named: Any = getattr(message, "head", None)
     if not isinstance(named, Message):
@@ -59,7 +59,7 @@ def describe(request: Request, message: Message) -> None:
 
 
 async def unary(seam: Seam, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]) -> Any:
-    """Raises what `Seam.passing` and the method raise."""
+    """Raises whatever the middleware and the method raise."""
     describe(request, message)
     async with seam.passing(request):
         with serving(seam, request):
@@ -88,7 +88,7 @@ async def uploading(
 async def streaming(
     seam: Seam, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
 ) -> AsyncGenerator[Any, None]:
-    """Does what `unary` does, for a method that yields its answers. The request is told of before the first."""
+    """Works like `unary` for a method that streams its replies. The request is reported before the first reply."""
     describe(request, message)
     async with aclosing(behaviour(message)) as answers:
         async with seam.passing(request):

@@ -1,7 +1,7 @@
-"""Tells what a call of the admin API asks for, without secrets and without contents.
+"""Extracts the fields of an admin API call for the audit log, without secrets or object data.
 
-Invariants: bytes are never told. A text is told only if its field's name stands in `TOLD`, so a new field is withheld
-until somebody has thought about it. The same goes for the arguments of a job and `TOLD_ARGUMENTS`.
+Invariants: bytes are never logged. A string is logged only if its field is listed in `AUDITED`, so a new field is
+withheld until someone reviews it. The same applies to job arguments and `AUDITED_ARGUMENTS`.
 """
 
 from __future__ import annotations

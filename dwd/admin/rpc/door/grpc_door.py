@@ -1,6 +1,6 @@
-"""The admin API's door for gRPC, with certificates or with tokens.
+"""Runs gRPC calls of the admin API through the middleware, for callers with certificates or tokens.
 
-Invariant: what a node passes on is not told again, for the node where it came in has told it.
+Invariant: a forwarded call is not reported again, because the node that received it has already reported it.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class GrpcDoor:
 
 
 async def _describe(request: Request, message: Any, context: Any) -> None:
-    """Notes what an operator was refused. A stream, or a call with a token, has not been read yet."""
+    """Records the details of a denied call. The message of a stream or of a call with a token must be read first."""
     with suppress(TimeoutError, DecodeError, KeyError):
         if not isinstance(message, Message):
             async with asyncio.timeout(MESSAGE_SECONDS):

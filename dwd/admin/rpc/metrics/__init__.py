@@ -1,1 +1,1 @@
-"""The Metrics service, and the history of all nodes behind it."""
+"""The Metrics service, which queries the stored metrics of all nodes."""

@@ -1,1 +1,1 @@
-"""The calls about SLOs."""
+"""The Slos service: service level objectives and their error budgets."""

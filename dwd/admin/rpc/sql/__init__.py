@@ -1,1 +1,1 @@
-"""The Sql service: runs the queries of operators, and shows those of everybody."""
+"""The Sql service, which runs operators' queries and lists the queries of all users."""

@@ -1,4 +1,4 @@
-"""Tells who asks, for a query that comes with a call of the admin API."""
+"""Identifies the caller of a query that arrives through the admin API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.sql.ports import Asker
 
 
 def operator_asker(context: AdminContext, peer: Peer) -> Asker:
-    """Call it in the handler, before that yields anything. Raises PermissionDenied for who is no operator."""
+    """Must be called in the handler before its first yield. Raises PermissionDenied if the peer is not an operator."""
     role = context.role_of(peer)
 
     async def confirm() -> None:

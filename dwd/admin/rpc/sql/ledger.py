@@ -1,4 +1,4 @@
-"""The table `ledger`: each node is asked for its repairs, newest first."""
+"""Serves the SQL table `ledger`, which lists each node's repairs, newest first."""
 
 from __future__ import annotations
 

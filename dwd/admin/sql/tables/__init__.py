@@ -1,1 +1,1 @@
-"""The system tables of one query: who may scan which, and those whose rows come as the admin API gets them."""
+"""Authorizes scans of system tables, and serves the tables that share their data with the admin API."""

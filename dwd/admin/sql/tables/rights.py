@@ -1,4 +1,4 @@
-"""Who may scan what. An operator needs the method of the admin API that tells the same (`dwd.admin.access`)."""
+"""Authorizes table scans. An operator needs access to the equivalent admin API method (`dwd.admin.access`)."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def tables_of(asker: Asker) -> tuple[Table, ...]:
 
 
 class AskerGate:
-    """Implements `Gate`, and admits scans of the operators' tables."""
+    """Checks the access of a query's caller, including scans of the operators' tables."""
 
     def __init__(self, view: ControlView, seam: Seam, asker: Asker) -> None:
         self._seam, self._asker = seam, asker

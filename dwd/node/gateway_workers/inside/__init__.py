@@ -1,1 +1,1 @@
-"""What runs in the process of a gateway worker."""
+"""The code that runs in a gateway worker. It starts in `process`."""

@@ -1,4 +1,4 @@
-"""Puts a worker's S3 server together from the same parts as the daemon's, and answers the daemon's pulses."""
+"""Builds a worker's S3 server from the same components as the daemon's, and answers the daemon's heartbeats."""
 
 from __future__ import annotations
 
@@ -49,13 +49,13 @@ from dwd.runtime.workers import WorkerRunner
 FINDINGS_MAX = 200
 LOG_BYTES_MAX = MIB
 KEY_CHARACTERS_MAX = 200_000
-"""These three bound one answer to a pulse."""
+"""These three limit the size of a heartbeat reply."""
 NO_NODE = NodeId(0)
 """A worker holds no device and no replica, so nothing is local to it."""
 
 
 class Gateway:
-    """`open` it first. It accepts connections from the first pulse on. It is also the `Directory` of its channels."""
+    """Call `open` first. It accepts connections after the first heartbeat, and is the `Directory` of its channels."""
 
     _store: ErasureBlockStore
     _server: S3Server
@@ -118,7 +118,7 @@ class Gateway:
         return {Verb.PULSE: self._pulse, Verb.DRAIN: self._drain}
 
     def leave(self) -> None:
-        """Asks the daemon, with the next pulse, to drain and replace this worker."""
+        """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""
         self._leaving = True
 
     def address(self, node_id: NodeId) -> str:

@@ -121,7 +121,7 @@ class Onlooker:
 
 
 class BorrowedFreshness(Freshness):
-    """Goes by the daemon's confirmations, and asks for the newest when the one it knows has run out."""
+    """Relies on the daemon's confirmations, and requests the latest when its own has expired."""
 
     def __init__(self, host: Consensus, daemon: DaemonPeer, clock: Clock) -> None:
         super().__init__(host, clock)

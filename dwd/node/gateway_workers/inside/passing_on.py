@@ -1,4 +1,4 @@
-"""Passes requests on to the daemon. The client's body is read only when the daemon wants a piece of it."""
+"""Forwards requests to the daemon. The client's body is read only when the daemon asks for a piece of it."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class PassingOn:
         self.suspected: frozenset[str] = frozenset()
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
-        """Who signed a form is known only once its body is read, and then it cannot be passed on."""
+        """A form's signer is known only after its body is read, when it is too late to forward the request."""
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 
     def suspects(self, request: Request) -> bool:

@@ -1,4 +1,4 @@
-"""Runs the process of a gateway worker, from its orders until its daemon lets go of it."""
+"""Runs a gateway worker process until its daemon disconnects."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 def run_worker(descriptor: int) -> None:
-    """Reads the orders from that socket, and serves until it is closed."""
+    """Reads the `WorkerConfig` from the socket, and serves until the socket is closed."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         try:
             runner.run(_serve(descriptor))

@@ -1,1 +1,1 @@
-"""What the daemon does for its gateway workers."""
+"""The code with which the daemon supervises and serves its gateway workers. It starts in `pool`."""

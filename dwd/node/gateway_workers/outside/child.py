@@ -1,4 +1,4 @@
-"""One process of a gateway worker, as its daemon holds it."""
+"""The daemon's handle on one gateway worker process."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PULSES_IN_A_ROW_MAX = 32
 
 
 class Child:
-    """`active` and `leaving` are as of the last pulse."""
+    """`active` and `leaving` are as of the last heartbeat."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class Child:
         self.leaving = False
 
     async def pulse(self) -> None:
-        """Tells the news and takes the findings. Raises Unavailable once the process is gone."""
+        """Sends the daemon's state and processes the worker's report. Raises Unavailable once the process is gone."""
         for _ in range(PULSES_IN_A_ROW_MAX):
             news = self._desk.news()
             payload, self._told = b"" if news == self._told else news.encode(), news
@@ -63,7 +63,7 @@ class Child:
                 return
 
     async def drain(self) -> None:
-        """Lets the requests in progress end, takes the last findings, and lets the process end by itself."""
+        """Waits for the requests in progress, collects the last report, and lets the process exit."""
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(self._drain_seconds + LAST_PULSE_SECONDS):
                 _ = await self._line.call(Verb.DRAIN, deadline=self._clock.monotonic() + self._drain_seconds)
@@ -72,7 +72,7 @@ class Child:
             _ = await _exit_code(self._process)
 
     async def fate(self) -> str:
-        """Returns what became of a process whose pulse has failed."""
+        """Describes what happened to a process whose heartbeat failed."""
         code = await _exit_code(self._process)
         if code is None:
             return "failed to answer a pulse"
@@ -85,7 +85,7 @@ class Child:
 async def started(
     build: str, orders_for: Callable[[int, int], Orders], desk: Desk, clock: Clock
 ) -> AsyncIterator[Child]:
-    """Starts a worker, and kills it at the end. `orders_for` is given its line and its hatch. Raises OSError."""
+    """Starts a worker, and kills it on exit. `config_for` receives its call socket and local socket. Raises OSError."""
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
         (pulses, its_pulses), (calls, its_calls) = await _pair(stack), await _pair(stack)

@@ -1,7 +1,7 @@
-"""All gateway workers of a node, and the sockets that they serve.
+"""Manages a node's gateway workers and their listening sockets.
 
-Invariant: the daemon keeps every listening socket open, and accepts on those whose worker does not serve. So a worker
-that dies takes only its own connections along, and a node whose workers cannot start still serves S3.
+Invariant: the daemon keeps every listening socket open, and accepts on those whose worker is not serving. So a worker
+that dies loses only its own connections, and a node whose workers cannot start still serves S3.
 """
 
 from __future__ import annotations

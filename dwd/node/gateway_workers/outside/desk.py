@@ -1,4 +1,4 @@
-"""Answers what workers ask of the daemon, tells them the news, and takes in what they found."""
+"""Handles the calls of gateway workers, provides the daemon's state to them, and processes their reports."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Desk:
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
 
     def handlers(self, tasks: Tasks) -> Handlers:
-        """Returns what one worker may call. `tasks` ends with that worker."""
+        """Returns the handlers for one worker. `tasks` ends with that worker."""
         return {
             Verb.READ_ROUND: self._read_round,
             Verb.PROPOSE: self._propose,
@@ -53,7 +53,7 @@ class Desk:
         }
 
     def watch_routes(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Has `changed` called whenever a node is reached by another route. Returns what ends that."""
+        """Calls `changed` whenever the route to a node changes. Returns a function that unsubscribes."""
         return self._network.routes.watch(changed)
 
     def news(self) -> News:
@@ -68,7 +68,7 @@ class Desk:
         )
 
     def take(self, found: Findings) -> None:
-        """Hands a worker's findings to the background work that deals with the daemon's own."""
+        """Passes a worker's report to the components that process the same data for the daemon."""
         self._store.reports.put_back(found.reports)
         if found.reports and self._store.reports.on_report is not None:
             self._store.reports.on_report()
@@ -103,13 +103,13 @@ class Desk:
         return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
 
     async def _confirm(self, _call: Called) -> bytes:
-        """A worker serves nobody before the first answer, so that also waits for the check for old disks."""
+        """Also waits for the stale-disk check, because a worker starts serving after the first reply."""
         await self._meta.freshness.ensure()
         await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())
 
     def _group(self, call: Called) -> GroupId:
-        """Raises Unavailable where the worker may have let a caller in by a copy of control that is in quarantine."""
+        """Raises Unavailable if the worker may have authorized a caller from a quarantined control group replica."""
         if not self._host.serves(CONTROL_GROUP):
             self._meta.freshness.require()
         return GroupId(call.subject)

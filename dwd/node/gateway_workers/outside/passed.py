@@ -1,4 +1,4 @@
-"""Carries out the requests that one worker passes on. Each holds one piece of its body and two of its answer."""
+"""Executes the requests that one worker forwards. Each buffers one piece of its body and two of its reply."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.runtime.tasks import Tasks
 
 PIECE_BYTES = 256 * KIB
 WORKING_SECONDS = CALL_SECONDS / 3
-"""A request that takes long says this often that it is still being worked on."""
+"""The interval at which a slow request reports that it is still running."""
 
 _PASSED = metrics.counter(
     "dwd.gateway.passed_on",

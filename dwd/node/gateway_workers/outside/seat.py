@@ -1,6 +1,6 @@
-"""Keeps one gateway worker running: replaces a process that ends, falls silent or grows too large.
+"""Keeps one gateway worker running: replaces a process that exits, stops responding or uses too much memory.
 
-Silence is counted in the daemon's own waits and not by the clock, so a daemon that was paused blames no worker.
+Timeouts count the daemon's own waits and not clock time, so pausing the daemon does not make a worker look hung.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from dwd.runtime.tasks import Tasks
 PULSE_SECONDS = 1.0
 START_SECONDS = 120
 SILENT_SECONDS = 3
-"""After so long the daemon takes the worker's new connections."""
+"""After this long without a reply, the daemon accepts the worker's new connections."""
 SILENT_AT_STOP_SECONDS = 10
-"""A daemon that stops waits no longer for a silent worker, or its supervisor would kill it."""
+"""A stopping daemon waits at most this long for a hung worker, or its supervisor would kill it."""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
-"""A worker that served for so long is replaced after the shortest pause again."""
+"""The back-off is reset once a worker has run this long."""
 
 _REPLACED = metrics.counter(
     "dwd.gateway.workers.replaced", "Gateway workers that ended or were ended", "{process}", needed_by=Audience.ON_CALL
@@ -39,7 +39,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class Seat:
-    """The place of one worker. `changed` is called whenever `state` has changed."""
+    """One worker across its restarts. `changed` is called whenever `state` changes."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class Seat:
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self.on_crash: Callable[[int], None] = lambda _: None
-        """Is told the number of a worker that has served, and ends without being drained."""
+        """Is called with the number of a worker that has served and then exits without being drained."""
 
     async def run(self) -> None:
         """Returns after `stop`, once the worker has ended."""
@@ -78,7 +78,7 @@ class Seat:
             await _wait(self._stopping, pause)
 
     def wake(self) -> None:
-        """Has the next pulse sent at once."""
+        """Triggers the next heartbeat immediately."""
         self._woken.set()
 
     def stop(self) -> None:
@@ -86,7 +86,7 @@ class Seat:
         self.wake()
 
     async def gather(self) -> None:
-        """Takes the worker's findings now, if it answers soon."""
+        """Collects the worker's report now, if it answers in time."""
         if self._child is not None and self.state is GatewayWorkerState.SERVING:
             _ = await asyncio.wait({self._tasks.spawn(self._child.pulse(), name="pulse")}, timeout=SILENT_SECONDS)
 
@@ -103,7 +103,7 @@ class Seat:
         )
 
     async def _one_life(self) -> str:
-        """Returns why the process had to go."""
+        """Runs one process, and returns why it ended."""
         self._become(GatewayWorkerState.STARTING)
         try:
             async with self._start() as child:
