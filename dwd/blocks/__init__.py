@@ -1,6 +1,6 @@
-"""Blocks: stores and reads erasure-coded blocks over the devices of the cluster.
+"""The block store: writes and reads erasure-coded blocks on the cluster's devices.
 
-A request enters by `store.Store` (the port `ports.BlockStore`), is cut into fragments, and leaves for devices here or
-on other nodes by `dwd.devices.fragments`, over the wire by `rpc`. Rows say which blocks exist: those are `dwd.meta`'s.
-What is noticed to be wrong is left to `dwd.healing`.
+Requests enter through `store.ErasureBlockStore`, which implements `ports.BlockStore`. Fragments reach devices through
+`dwd.devices.fragments`, and other nodes through `rpc`. The rows in `dwd.meta` record which blocks exist.
+`dwd.healing` repairs the damage that requests find.
 """

@@ -1,4 +1,4 @@
-"""What the block store knows of depots: places on other S3 servers where blocks of some storage classes are kept."""
+"""The block store's interface to remote tiers: other S3 servers that store the blocks of some storage classes."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from dwd.base.ids import BlockId
 from dwd.runtime.files import Buffer
 
 AWAY = "blocks.depot_away"
-"""The code of what is raised while a depot cannot be reached."""
+"""The error code for a tier that cannot be reached."""
 LOST = "blocks.depot_lost"
-"""The code of what is raised where a depot answers, and does not have the block as it was stored."""
+"""The error code for a tier that answers, but has lost or altered the block."""
 
 
 class Depots(Protocol):
-    """Blocks there are sealed with a key of their own, so the server learns nothing but how long they are."""
+    """Stores blocks in remote tiers, encrypted with their own key. The server learns only their length."""
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
-        """Store the block where its scheme says. Returns once the server has been shown to have these very bytes.
+        """Stores the block in the tier that its scheme names. Returns once the server is verified to have these bytes.
         Raises Unavailable AWAY.
         """
         ...
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
-        """Verified bytes [offset, offset+length) of the block. Raises Unavailable AWAY, Corrupt LOST."""
+        """Returns the verified bytes [offset, offset+length). Raises Unavailable AWAY or Corrupt LOST."""
         ...
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
-        """Those that certainly are there no more. The others are to be tried again."""
+        """Deletes blocks, and returns those that are certainly gone. The caller must retry the others."""
         ...

@@ -96,7 +96,7 @@ class _Record:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """A device as this node finds it."""
+    """The responsiveness of a device, as this node has measured it."""
 
     breaker: BreakerState
     sluggish: bool

@@ -1,10 +1,10 @@
-"""Reading a block: the fragments that suffice, from where they come fastest, never a wrong byte.
+"""Reads a block from the fastest sufficient set of fragments, and returns only verified bytes.
 
-As long as the data fragments that hold the wanted range answer, only their bytes are fetched and nothing is decoded.
-Once one of them fails, is wrong, or is slower than its device's p95, further fragments are asked for the same columns
-and any K of them rebuild the range. Fragments on a device that is sluggish beside the others are left for last from the
-start; one small probe a second finds out when it is well again. Which of equals is asked, the balancing strategy says.
-What is found missing or wrong is reported to repair.
+While the data fragments that cover the range respond, only their bytes are fetched and nothing is decoded.
+If one fails, is corrupt, or is slower than its device's p95, the same columns are requested from more fragments,
+and any K of them rebuild the range. Devices that are much slower than the others are tried last, and one small probe
+per second detects their recovery. The balancing strategy chooses among equal devices.
+Missing and corrupt fragments are reported to repair.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _DEGRADED = metrics.counter(
 
 
 def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
-    """Where each fragment is, by its row. Raises Unavailable for a layout this node does not know (yet)."""
+    """Returns each fragment's device according to the row. Raises Unavailable if the layout is not known here."""
     layout = topology.layout_of(block.layout_epoch)
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"layout {block.layout_epoch} is not known here")
@@ -61,7 +61,7 @@ def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
 
 
 def mismatch(head: FragmentHead, block: StoredBlock) -> bool:
-    """Whether a fragment tells another story than the block's row: stale, swapped, or of another block."""
+    """Returns whether a fragment's header contradicts the row: it is stale, swapped, or from another block."""
     return (
         head.key.block != block.block
         or head.scheme != block.profile
@@ -89,7 +89,7 @@ class BlockReader:
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """As BlockStore.read."""
+        """Implements `BlockStore.read`."""
         if length <= 0 or offset >= block.length:
             return []
         if self.topology.layout_of(block.layout_epoch) is None:
@@ -116,7 +116,7 @@ class BlockReader:
             known = self.topology.layout_of(block.layout_epoch) is not None
 
     def order(self, where: Mapping[int, DeviceId]) -> list[int]:
-        """Fragment indexes, best source first: answering, not sluggish, near, then as the strategy says."""
+        """Returns fragment indexes, best source first: responsive, not slow, near, then by the strategy."""
         devices, local = self.topology.devices(), self.topology.local_node
         indexes = list(where)
         loads = []
@@ -146,7 +146,7 @@ class BlockReader:
         )
 
     def probe_if_due(self, device: DeviceId, key: FragmentKey) -> None:
-        """See beside the reads how slow a slow device really is, and when it is well again."""
+        """Probes a slow device in the background, to measure its latency and detect its recovery."""
         if self.answers(device) and self.latencies.probe(device):
             _ = self.tasks.spawn(self._probe(device, key), name="probe")
 
@@ -181,7 +181,7 @@ class _Request:
 
 @dataclass(slots=True)
 class _Gathering:
-    """One read under way. Columns [lo, hi) are the hull of the wanted ranges inside their fragments."""
+    """One read in progress. Columns [lo, hi) span all requested ranges within their fragments."""
 
     reader: BlockReader
     block: StoredBlock
@@ -198,9 +198,9 @@ class _Gathering:
     _hull: tuple[int, int] = (0, 0)
     _degraded: bool = False
     _spare: bool = False
-    """More may be under way than is needed."""
+    """More requests than necessary may be in flight."""
     _judged_at: float = -math.inf
-    """When slow requests were last made up for. One that has turned slow since must end the next wait at once."""
+    """When slow requests were last hedged. A request that has become slow since must end the next wait at once."""
 
     @property
     def used(self) -> Iterable[int]:
@@ -242,7 +242,7 @@ class _Gathering:
         self._widen(deadline, slow=0)
 
     def _sluggish(self) -> set[DeviceId]:
-        """Which devices of the block are; those whose time has come are probed beside this read."""
+        """Returns the block's slow devices, and probes those that are due."""
         reader, found = self.reader, set()
         for index, device in self._where.items():
             if reader.latencies.sluggish(device):
@@ -273,7 +273,7 @@ class _Gathering:
             self._widen(deadline, slow=slow)
 
     def _take(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
-        """File an answer; False: it is of no use."""
+        """Records a response, and returns whether it is usable."""
         error = None if answer.cancelled() else answer.exception()
         if answer.cancelled():
             self.reader.latencies.gave_up(request.device)
@@ -299,7 +299,7 @@ class _Gathering:
         return False
 
     def _widen(self, deadline: float, *, slow: int) -> None:
-        """Ask further fragments for the hull until as many as needed are at hand or coming (slow ones not counted)."""
+        """Requests more fragments until enough have arrived or are in flight, not counting slow ones."""
         lo, hi = self._hull
         full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())
         coming = sum(r.start <= lo and r.end >= hi for r in self._active.requests.values())
@@ -365,7 +365,7 @@ class _Gathering:
 
 
 def _fits(got: Fetched, request: _Request, block: StoredBlock) -> bool:
-    """Whether an answer is of this block, this fragment and all that was asked for."""
+    """Returns whether a response matches the block and the fragment, and is complete."""
     if mismatch(got.head, block) or got.head.key.index != request.index:
         return False
     return len(got.content) == request.end - request.start

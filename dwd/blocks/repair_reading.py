@@ -1,5 +1,5 @@
-"""How repair reads blocks: for another purpose than clients, which the devices pace, and without impatience: a device
-that makes repair wait is doing what it should, so no second one is asked.
+"""Reads blocks for repair. These reads are marked so that devices can pace them. They are never hedged, because a
+device delays them on purpose.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class PatientLatencies(Latencies):
-    """None is ever slow."""
+    """Treats no device as slow."""
 
     def read_hedge_seconds(self, device: DeviceId) -> float:  # noqa: ARG002
         return inf
@@ -30,7 +30,7 @@ class PatientLatencies(Latencies):
 
 
 class PacedFragments:
-    """`Fragments` whose reads say what they are for."""
+    """Wraps `Fragments`, and marks each read with its purpose."""
 
     def __init__(self, fragments: Fragments, purpose: Purpose) -> None:
         self._fragments, self._purpose = fragments, purpose

@@ -1,7 +1,7 @@
-"""Devices that lately refused or did not answer a write of this node: asked again soon, but not by every write.
+"""Remembers the devices that recently refused or did not answer a write, so that the next writes skip them.
 
-Where every device is needed a write that meets a full or silent one is begun anew as a scheme of fewer fragments. So
-that not each write pays for finding out, what one learned holds for the next ones, for a moment.
+If a scheme needs every device, a write that meets a full or silent one restarts with a scheme of fewer fragments.
+The fault is remembered briefly, so that not every write pays for discovering it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from dwd.base.ids import DeviceId
 
 
 class Setback(Enum):
-    """What a device did to a write; the value is the rest of a sentence about it."""
+    """How a device failed a write. The value completes a sentence about the device."""
 
     FULL = "is full"
     SILENT = "does not answer in time"
@@ -30,11 +30,11 @@ class _Noted:
     setback: Setback
     until: float
     changed_ms: int
-    """When the device or its node had last come or gone: one that came back since starts afresh."""
+    """When the device or its node last went up or down. A later return clears the fault."""
 
 
 class Setbacks:
-    """Owned by one event loop; at most one entry a device."""
+    """Keeps at most one fault per device. One event loop owns it."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -45,7 +45,7 @@ class Setbacks:
         self._noted[device] = _Noted(setback=setback, until=until, changed_ms=changed_ms)
 
     def of(self, device: DeviceId, *, changed_ms: int) -> Setback | None:
-        """What it did lately, None: nothing that still counts."""
+        """Returns the device's recent fault, or None if none still applies."""
         noted = self._noted.get(device)
         if noted is None:
             return None
@@ -55,5 +55,5 @@ class Setbacks:
         return noted.setback
 
     def forget(self, device: DeviceId) -> None:
-        """It took a write."""
+        """Clears the fault after a successful write."""
         self._noted.pop(device, None)

@@ -1,4 +1,4 @@
-"""The fragment requests of one block that are under way: their caller wakes once for all of them."""
+"""Tracks the in-flight fragment requests of one block, so that their caller wakes once for all of them."""
 
 from __future__ import annotations
 

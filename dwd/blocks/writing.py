@@ -1,17 +1,17 @@
-"""Writing a block: all fragments at once, acknowledged when every one is durable somewhere that keeps the promise.
+"""Writes all fragments of a block in parallel, and returns once each is durable on a device that meets the policy.
 
-A destination that is down, fails, or is slow beside its siblings is replaced by a device that holds no other fragment
-of the block (`dwd.placement.core.substitutes`); the row names the replacement as a hand-off. Slow means past the
-device's p99 x 4, and only once half of the fragments have landed: when everything is slow, writing more would not make
-it faster. Where there is no such device the write ends with NoPlacement, and the store begins it anew as a scheme of
-fewer fragments (`dwd.blocks.store`). A slow one that nothing can replace ends it once it takes several times as long as
-the others did.
+A destination that is down, fails, or is slower than the others is replaced by a device that has no other fragment
+of the block (`dwd.placement.core.substitutes`). The row records this as a hand-off. A write is slow after four times
+the device's p99, but only once half of the fragments are stored: if all devices are slow, more writes would not help.
+If there is no replacement, the write fails with NoPlacement, and the store retries it with a scheme of fewer fragments
+(`dwd.blocks.store`). A slow device without a replacement fails the write once it has taken several times as long as
+the others.
 
-`Terms` say who may be asked, and whether the block may be *short*: fragments that only devices out of reach could take
-are left out, and the row says that they are missing. A full device is not out of reach.
+`WriteRules` selects the devices, and whether the block may be under-replicated (`short`). Then fragments that only
+unreachable devices could take are omitted, and the row marks them as missing. A full device counts as reachable.
 
-Invariants: no two fragments of a block on one device; nothing is acknowledged that would not survive one more loss;
-what a failed or hedged write may have left goes to `Leftovers`.
+Invariants: no device has two fragments of one block; every acknowledged block survives one more loss;
+fragments that a failed or hedged write may have left are recorded in `Leftovers`.
 """
 
 from __future__ import annotations
@@ -46,11 +46,11 @@ from dwd.runtime.tasks import Tasks
 ATTEMPTS_MAX = 4
 """Devices tried for one fragment."""
 LOOK_SECONDS = 1.0
-"""How often a write looks whether those it waits for are still up."""
+"""How often a write checks that its pending devices are still up."""
 SILENT_FACTOR = 4.0
-"""A destination nobody can stand in for is waited for so many times as long as the slowest of the others took."""
+"""A destination without a replacement may take this many times as long as the slowest of the others."""
 NO_PLACEMENT = "blocks.no_placement"
-"""Code of the refusal of a write that would not keep its promise."""
+"""The error code for a write that would not meet its policy."""
 
 _HANDOFFS = metrics.counter(
     "dwd.blocks.handoffs",
@@ -61,7 +61,7 @@ _HANDOFFS = metrics.counter(
 
 
 class NoPlacement(Busy):
-    """These fragments find no devices of their own now. `refusers`: those that would not take one, and why."""
+    """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
 
     def __init__(self, scheme: str, refusers: Mapping[DeviceId, Setback]) -> None:
         super().__init__(NO_PLACEMENT, f"no place for every fragment of a block of {scheme}")
@@ -70,8 +70,8 @@ class NoPlacement(Busy):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """How a block is to be written. `willing`: whom to ask. `short`: fragments whose devices are out of reach may be
-    left out. `goal`: the block must survive the loss of one more domain of this kind.
+    """The constraints on a write. `willing` selects the devices. With `short`, fragments for unreachable devices may be
+    omitted. The block must survive the loss of one more domain of the kind `goal`.
     """
 
     willing: Callable[[DeviceId], bool]
@@ -81,7 +81,7 @@ class Terms:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Encoded:
-    """A block cut up, ready to be sent."""
+    """A block that is encoded into fragments and ready to send."""
 
     block: BlockId
     profile: Profile
@@ -119,19 +119,19 @@ class BlockWriter:
         return await _Writing(self, encoded, layout, terms, UnderWay(self.tasks, self.clock)).run(deadline)
 
     def usable(self, device: DeviceId) -> bool:
-        """Whether to ask it in the first place."""
+        """Returns whether the device is a first choice for writes."""
         view = self.topology.devices().get(device)
         if view is None or not self.takes(device) or self.setbacks.of(device, changed_ms=view.changed_ms) is not None:
             return False
         return self.latencies.usable(device, came_back_ms=view.changed_ms)
 
     def takes(self, device: DeviceId) -> bool:
-        """Whether it may be asked at all, even if it failed lately."""
+        """Returns whether the device may be tried at all, even if it failed recently."""
         view = self.topology.devices().get(device)
         return view is not None and view.health is DeviceHealth.UP and view.writable
 
     def why_not(self, device: DeviceId) -> str:
-        """Why it takes no fragment now: the rest of a sentence about it; empty: it does."""
+        """Returns why the device accepts no fragment, as the end of a sentence. It is empty if it accepts them."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is given up"
@@ -143,7 +143,7 @@ class BlockWriter:
         return "" if self.latencies.usable(device, came_back_ms=view.changed_ms) else Setback.FAILED.value
 
     def out_of_reach(self, device: DeviceId) -> bool:
-        """Down, or failing as if it were: not merely full or on its way out."""
+        """Returns whether the device is down or failing, rather than just full or leaving."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return True
@@ -194,7 +194,7 @@ class _Writing:
         return all(device is None or index in self._landed for index, device in enumerate(self._places))
 
     def _choose(self) -> None:
-        """Each fragment's own device where that takes it; for the others one that holds no other fragment."""
+        """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
         willing = self.terms.willing
         self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
         if None not in self._places and self._keeps_goal(self._places):
@@ -255,13 +255,13 @@ class _Writing:
             self._replace(sent.index, deadline, error)
 
     def _refuse(self, device: DeviceId, setback: Setback, error: DwError | None = None) -> None:
-        """It takes no fragment of this block. What says nothing of the device is not held against it later."""
+        """Excludes the device for this block. Later writes avoid it only if the device caused the error."""
         self._refusers[device] = setback
         if not isinstance(error, (Busy, Conflict)):
             self.writer.set_back(device, setback)
 
     def _replace(self, index: int, deadline: float, error: DwError | None = None) -> None:
-        """Send the fragment elsewhere. Raises NoPlacement; what is merely busy is said as it is."""
+        """Sends the fragment to another device. Raises NoPlacement, or the original error if that is just Busy."""
         found = self._find(index) if len(self._tried.get(index, ())) < ATTEMPTS_MAX else None
         if found is None and isinstance(error, Busy):
             raise error
@@ -280,7 +280,7 @@ class _Writing:
                 answer.cancel()
 
     def _hedge(self, deadline: float) -> None:
-        """Give what is slow a second destination; what has none is waited for within reason."""
+        """Sends slow fragments to a second device. Those without one get a limited time to finish."""
         now = self.writer.clock.monotonic()
         slow = [sent for sent in self._active.requests.values() if sent.slow_at <= now]
         self._slow.update(sent.device for sent in slow)
@@ -329,7 +329,7 @@ class _Writing:
         )
 
     def _second(self, besides: int) -> list[DeviceId]:
-        """Second destinations under way: either may be the one that lands, so both count as taken."""
+        """Returns the devices of hedged writes in flight. Either write may win, so both devices count as taken."""
         under_way = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._landed]
         return [s.device for s in under_way if s.device != self._places[s.index]]
 
@@ -366,7 +366,7 @@ class _Writing:
         return NoPlacement(self.encoded.profile.scheme, self._refusers)
 
     def _abandon(self, *, keep_intended: bool) -> None:
-        """Stop what is under way and note what may lie around without a row that names it."""
+        """Cancels the requests in flight, and records the unreferenced fragments that they may leave."""
         for answer, sent in self._active.requests.items():
             answer.cancel()
             self.writer.latencies.gave_up(sent.device)

@@ -1,6 +1,6 @@
-"""Devices: the disks of this node, and the fragments that lie on them.
+"""Devices: this node's disks and the fragments stored on them.
 
-It keeps fragments in volumes with an index, verifies them on every read, scrubs them, and keeps room in reserve. A
-request enters by `fragments.NodeFragments`, served by `service.LocalFragments`, and leaves through `dwd.runtime.files`.
-It does not know which block is where in the cluster, nor what an object is.
+It stores fragments in indexed volumes, verifies them on every read, scrubs them, and reserves free space. Requests
+enter through `service.LocalFragments`, which implements `fragments.NodeFragments`. I/O uses `dwd.runtime.files`.
+This package knows neither objects nor where blocks are placed in the cluster.
 """

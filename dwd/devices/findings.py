@@ -1,6 +1,6 @@
-"""A note of the fragments that proved bad on a device of this node while nobody read their block.
+"""Queues the corrupt fragments that background work found on this node's devices.
 
-A scrub or a compaction adds to it; `dwd.healing.findings_worker` finds out whose they are.
+Scrubs and compactions add to the queue. `BadFragmentWorker` finds the blocks that the fragments belong to.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Finding:
 
 
 class Findings:
-    """Bounded, in memory: a finding that is lost is found again by the next pass."""
+    """A bounded queue in memory. If an entry is lost, the next scrub finds the fragment again."""
 
     def __init__(self) -> None:
         self._waiting: dict[tuple[DeviceId, FragmentKey], Finding] = {}

@@ -1,4 +1,4 @@
-"""Opening the volumes of a device: with the index that lies there, or with one made anew when that is damaged."""
+"""Opens a device's volumes with the existing index, or rebuilds the index if it is damaged."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from dwd.runtime.files import Files
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Opening:
-    """`total_bytes`: the size of the file system, from which the sizes of volumes follow."""
+    """Opens volumes. `total_bytes` is the size of the file system, which determines the size of volumes."""
 
     files: Files
     path: Path
@@ -32,8 +32,8 @@ class Opening:
     read_only: bool
 
     async def open(self, *, anew: bool, on_broken: Callable[[DwError], None]) -> tuple[Volumes, Recovered, bool]:
-        """Open volumes and index; the last of what it returns tells whether the index had to be made. `anew`: the
-        present index is known to be damaged. `on_broken` hears later of whatever breaks. Raises StorageFailed, Corrupt.
+        """Opens the volumes and index. The last result says whether the index was rebuilt. Pass `anew` if it is known
+        to be damaged. `on_broken` is called on later failures. Raises StorageFailed or Corrupt.
         """
         loop = asyncio.get_running_loop()
         place = IndexPlace(self.path, self.marker.device, self.marker.journal, self.options, self.read_only)

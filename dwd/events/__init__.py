@@ -1,1 +1,4 @@
-"""Tells the history of events what only a node sees: its starts, the elections that it wins, its repairs."""
+"""Records the cluster events that only one node sees: its starts, the elections that it wins, and its repairs.
+
+The node calls `build.reporter`. The resulting `reporter.Reporter` sends the events to the control group.
+"""

@@ -1,4 +1,4 @@
-"""Puts the reporter of a node together."""
+"""Builds a node's event reporter."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Nodes that leave and are replaced: drained, taken back, replaced, removed, each as a job."""
+"""The jobs that drain, undrain, replace and remove nodes, and that drain, retire and scrub devices.
+
+The job runner enters through `drain`, `replace`, `remove`, `device_drain`, `device_retire` and `scrub`.
+"""

@@ -1,4 +1,4 @@
-"""What jobs of nodes are told, and what their steps work from."""
+"""The arguments of node jobs, and the details that their steps use."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
 
 
 def judged(departure: Departure, *, force: bool) -> tuple[str, ...]:
-    """The plan's warnings. Raises SafetyRefused."""
+    """Returns the plan's warnings. Raises SafetyRefused."""
     if departure.blockers:
         raise SafetyRefused("node.cannot_leave", "; ".join(departure.blockers))
     against = (*departure.refusals, *departure.shortages)

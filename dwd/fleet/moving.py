@@ -1,8 +1,7 @@
-"""The waiting parts of the jobs of nodes: others move votes and data, the job says how far they are and what is in
-their way.
+"""The steps in which a node job waits for votes and data to move, and reports progress and obstacles.
 
-Who moves what: the leader of each group its members (`meta.membership`), the leader of control the layout
-(`blocks.layout`; the job itself where layouts are left to operators), the leaders of shards the data.
+Each group's leader moves its members (`meta.membership`), and shard leaders move the data. The control group's leader
+changes the layout (`blocks.layout`). If operators manage layouts, the job changes the layout itself.
 """
 
 from __future__ import annotations
@@ -29,24 +28,24 @@ from dwd.raft.core.types import MemberRole
 
 POLL_SECONDS = 1.0
 POLL_SHARE = 5.0
-"""A look that took long is repeated after this many times as long."""
+"""After a slow poll, the next one waits this many times its duration."""
 STALL_SECONDS = 10.0
-"""Nothing moved for so long: say what is in the way."""
+"""After this long without progress, the job reports the obstacle."""
 ABANDON_SECONDS = 120.0
-"""By force only: what could not be rebuilt for so long is given up."""
+"""A forced job gives up on blocks that could not be rebuilt for this long."""
 READ_SECONDS = 10.0
 GROUPS_NAMED_MAX = 4
 
 
 class Mover:
-    """Everything may be done again, by another node."""
+    """Runs the steps. Each is safe to repeat, also on another node."""
 
     def __init__(self, survey: Survey) -> None:
         self._survey = survey
         self._clock = survey.clock
 
     async def row(self, node: NodeId) -> NodeRow | None:
-        """As control says now: this node's own copy may be behind what an earlier runner did."""
+        """Reads the node's current row, because the local copy may not show what an earlier runner did."""
         deadline = self._clock.monotonic() + READ_SECONDS
         return (await self._survey.meta.read(GetTopology(), deadline=deadline)).node(node)
 
@@ -58,8 +57,8 @@ class Mover:
         await job.control(SetNodeStanding(node=node, standing=standing))
 
     async def leave(self, job: RunningJob, details: Details) -> None:
-        """Mark the node first, then judge once more, by a copy of control that has the mark: of two nodes that begin
-        to leave at once, the later one sees both. Raises SafetyRefused, and then it is active again.
+        """Marks the node, then repeats the safety check on a state that includes the mark. So if two nodes start to
+        leave at once, the later one sees both. Raises SafetyRefused after making the node active again.
         """
         node = details.node_id
         row = await self.row(node)
@@ -83,8 +82,8 @@ class Mover:
         return row is None or row.standing is NodeStanding.ACTIVE
 
     async def move_votes(self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False) -> None:
-        """Until no group has a member there; of control the copy that every node has may stay, unless `everything` is
-        to go.
+        """Waits until no group has a member on the node. The copy of the control group that every node has may stay,
+        unless `everything` is set.
         """
         while True:
             groups = await self._survey.fleet.groups()
@@ -103,8 +102,8 @@ class Mover:
         return f"{told}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else told
 
     async def place_without(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
-        """A layout without the node's devices: by the worker, by the job where operators make layouts, and where a
-        successor is to take the places.
+        """Ensures a layout without the node's devices. The worker normally creates it. The job does if operators manage
+        layouts, or if a successor takes over the node's slots.
         """
         topology = self._survey.meta.view.topology()
         present = self._survey.layout()
@@ -129,8 +128,8 @@ class Mover:
             raise Unavailable("node.layout_changed", "another layout was applied meanwhile") from error
 
     async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
-        """Until no row places anything on the node's devices. With `forced` only until nothing moves any more; then
-        the blocks that are left.
+        """Waits until no row places data on the node's devices. With `forced`, waits only until progress stops, and
+        returns the number of blocks left.
         """
         least, moved_at = None, self._clock.monotonic()
         while True:
@@ -176,7 +175,7 @@ class Mover:
         return all(view.health is DeviceHealth.LOST for view in views if view.node == node)
 
     def living_devices(self, node: NodeId) -> tuple[DeviceId, ...]:
-        """Not given up yet."""
+        """Returns the node's devices that have not been given up."""
         views = self._survey.topology.devices()
         return tuple(
             device
@@ -186,7 +185,7 @@ class Mover:
 
 
 def repair_blocker(takers: int) -> str:
-    """What data waits for that does not move, where so many other devices take any: no two copies share one."""
+    """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
     told = "the repair of blocks: `dwctl heal status`"
     if takers >= COPIES_MAX:
         return told

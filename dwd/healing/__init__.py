@@ -1,6 +1,6 @@
-"""Healing: what brings every block back to what its policy promises.
+"""Healing: restores every block to the redundancy that its policy requires.
 
-It walks the rows of all blocks, queues what falls short, rebuilds fragments, moves them to where layouts want them, and
-deletes what no row names. Work enters by workers and jobs, and by what reads report; it leaves through `dwd.blocks` and
-the rows of `dwd.meta`. It serves no client, and its pace is set where the disks are (`dwd.devices.pacing`).
+It scans all block rows, queues repairs, rebuilds and moves fragments, and deletes unreferenced ones. Work enters
+through `walker`, jobs, and the damage that reads report to `repair_worker`. It writes through `dwd.blocks` and
+`dwd.meta`, and serves no client. Each device limits the rate of repairs (`dwd.devices.pacing`).
 """

@@ -1,8 +1,8 @@
-"""Fragments that proved bad on a device of this node, while nobody read their block: by a scrub, by compaction.
+"""Hands the corrupt fragments that a scrub or compaction found on this node to repair.
 
-Only the key is known for sure, for a bad fragment's own story may be what is bad. So every shard is asked which row
-names it, and that row says from then on that the fragment is missing: repair finds it there, whatever becomes of this
-node. What no shard names is nobody's; being bad it is worthless too, and is deleted.
+Only the key is reliable, because the fragment's header may be the corrupt part. So every shard is asked for a row that
+refers to it, and that row marks the fragment as missing. Repair then finds it even if this node fails.
+A corrupt fragment that no shard refers to is deleted.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class FindingWorker:
         self._grace_ms = int(grace_seconds * 1000)
 
     async def work(self) -> Progress:
-        """Raises Unavailable while a shard does not answer: then it is not known what is nobody's."""
+        """Raises Unavailable while a shard does not answer, because that shard might refer to a fragment."""
         found = self._findings.first(PAGE)
         if not found:
             return Progress.IDLE
@@ -82,7 +82,7 @@ class FindingWorker:
         self._reports.add(row.stored, owner, finding.key.index, finding.cause)
 
     async def _forget(self, finding: Finding) -> None:
-        """Of a block so young that its row may still come, it stays until the next pass."""
+        """Deletes the fragment. If its block is so new that a row may still appear, it stays until the next pass."""
         young = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
         device = next((d for d in self._local.devices() if d.id == finding.device), None)
         if device is None or finding.key.block[:8] > young:

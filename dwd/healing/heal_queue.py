@@ -1,6 +1,6 @@
-"""What is to be healed next, over all shards led here: most urgent first, bounded, one entry a block; what is parked.
+"""Queues repairs for the shards led here, most urgent first, and deferred ones. It is bounded, one entry per block.
 
-Losing an entry loses nothing: metadata is the authority, and the walk finds the same again.
+Losing an entry is harmless, because the next walk over the metadata finds the block again.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Parked:
-    """A block that could not be made whole, why, since when, and when to try again (monotonic seconds)."""
+    """A block whose repair failed: why, since when, and when to retry (monotonic seconds)."""
 
     item: Item
     code: str

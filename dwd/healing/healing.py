@@ -1,4 +1,4 @@
-"""The parts of a node that heal, together: what operators look at and turn."""
+"""Groups the healing components of a node that operators inspect and control."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
-"""The record of every repair and move of this node: which block, why, what was read and written, how it ended.
+"""Logs every repair and move on this node: the block, the cause, what was read and written, and the result.
 
-    heal.sqlite in the data directory: one row an attempt, but one row a block for attempts that fail again and again.
+    heal.sqlite in the data directory: one row per attempt, but one row per block for repeated failures.
 
-Bounded in rows and in age. Entries are collected in memory and written together, off the event loop; what a crash takes
-is at most the last second of a history that nothing depends on.
+The log is limited in rows and in age. Entries are buffered in memory and written in batches, off the event loop.
+A crash loses at most the last second, and nothing depends on the log.
 
-Threads: `note` belongs to the event loop; `flush` and `find` run on worker threads, one at a time.
+Threads: `note` runs on the event loop; `flush` and `find` run on worker threads, one at a time.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ APPLICATION_ID = 0x64776868
 ROWS_MAX = 100_000
 AGE_MS_MAX = 30 * DAY_MS
 WAITING_MAX = 10_000
-"""Entries not yet written; past it the oldest go."""
+"""The most entries that are buffered. Beyond this, the oldest are dropped."""
 LIMIT_MAX = 1_000
 
 _SCHEMA = """
@@ -68,7 +68,7 @@ Fragment = tuple[int, DeviceId]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """`at_ms`: when it ended. `waited_ms`: how long the block had needed it. `tries`: in vain, with this one."""
+    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts failures, this one too."""
 
     at_ms: int
     block: BlockId
@@ -91,7 +91,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """Which entries: empty fields fit all. `block`: so its id begins, in hex; `after_ms`: ended later than this."""
+    """Selects entries. Empty fields match all. `block` is a hex id prefix, and `after_ms` bounds the end time."""
 
     state: str = ""
     cause: str = ""
@@ -118,7 +118,7 @@ class Ledger:
         return len(self._waiting)
 
     def take(self) -> list[Entry]:
-        """What `flush` is to write."""
+        """Takes the buffered entries for `flush` to write."""
         taken, self._waiting = self._waiting, []
         return taken
 
@@ -138,7 +138,7 @@ class Ledger:
             self._db.execute("DELETE FROM repairs WHERE id <= (SELECT max(id) FROM repairs) - ?", (ROWS_MAX,))
 
     def find(self, wanted: Wanted) -> list[Entry]:
-        """Newest first. Raises StorageFailed."""
+        """Returns the matching entries, newest first. Raises StorageFailed."""
         conditions = ["at_ms > ?"]
         values: list[Any] = [wanted.after_ms]
         for name in ("state", "cause", "bucket"):
@@ -181,7 +181,7 @@ def _translated(error: apsw.Error, what: str) -> DwError:
 
 
 def _open(path: str, vfs: str) -> apsw.Connection:
-    """A ledger that cannot be read is begun anew: it is history, no authority."""
+    """Opens the log. An unreadable log is replaced by an empty one, because nothing depends on it."""
     for again in (False, True):
         try:
             db = apsw.Connection(path, vfs=vfs or None)
@@ -258,7 +258,7 @@ def _unpack(packed: str) -> tuple[Fragment, ...]:
 
 
 class LedgerWorker:
-    """Worker "blocks.ledger": writes what was noted."""
+    """Worker "blocks.ledger". It writes the buffered entries."""
 
     name = "blocks.ledger"
     idle_seconds = 1.0

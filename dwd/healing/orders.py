@@ -1,4 +1,4 @@
-"""What a shard's leader orders from the node that is to hold fragments, and what that node reports."""
+"""The rebuild request that a shard's leader sends to the node that will store the fragments, and its response."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class RebuiltBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RebuildReport:
-    """Tells of the first blocks of the order, in its sequence. The others were not begun."""
+    """The results for the first blocks of the request, in order. The other blocks were not started."""
 
     blocks: tuple[RebuiltBlock, ...]
 

@@ -296,8 +296,8 @@ class ProfileKind:
 
 
 def wished(policy: Policy, arguments: Mapping[str, str]) -> tuple[Policy, bool]:
-    """The policy that `arguments` make of `policy`, what they do not name left as it is; and whether what is stored is
-    to follow. Raises InvalidArgument.
+    """Returns `policy` with the changes in `arguments`, and whether existing blocks are to be re-encoded.
+    Raises InvalidArgument.
     """
     unknown = set(arguments) - ARGUMENTS
     if unknown:

@@ -1,12 +1,12 @@
-"""Storing a block anew under another profile, while it is read, copied, overwritten and deleted.
+"""Re-encodes a block under another profile while clients read, copy, overwrite and delete it.
 
-The new fragments get a block id of their own, with the stamp of now: fragments of two profiles never share an id, on no
-device and at no time, and the rules for what the orphan sweep may take are those of any new block. Only when all of
-them are durable the row changes, by compare-and-swap; from then on whoever names the old block finds the new one
-(dwd.meta.core.shard.blocks), and the old one's fragments are the collector's. What metadata certainly did not take is
-given up; what it may have taken is left to the orphan sweep.
+The new fragments get a new block id with the current stamp. So fragments of two profiles never share an id, and the
+orphan sweep treats them like any new block. The row changes by compare-and-swap, and only after all are durable.
+From then on, references to the old block lead to the new one (dwd.meta.core.shard.blocks), and the old fragments are
+garbage. If the swap certainly failed, the new fragments are discarded. If its outcome is unknown, they are left to the
+orphan sweep.
 
-Readers that looked up the old row read its fragments until the collector's delay is over, and then look again
+Readers that looked up the old row can read its fragments until the collector's delay ends, and then look it up again
 (dwd.objects.read).
 """
 
@@ -44,7 +44,7 @@ _REENCODED = metrics.counter(
 
 
 def aim(store: ErasureBlockStore, owned: OwnedBlock, bucket: Policy, topology: ClusterTopology) -> tuple[Profile, str]:
-    """What a block is to be stored as now, in a bucket of that policy, and what its row then says it should be."""
+    """Returns the profile to use now under the bucket's policy, and the desired scheme to record in the row."""
     depot = class_depot(owned.storage_class, topology)
     if depot:
         return parse_scheme(depot), ""

@@ -1,4 +1,4 @@
-"""What a walk over the catalogue counted: how blocks stand, how much is to be done, from and to which devices."""
+"""The counts from a walk over the catalogue: block health, pending work, and moves from and to each device."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from dwd.healing.core.needs import Urgency, Verdict
 from dwd.placement.core.profiles import parse_scheme
 
 BUCKETS_MAX = 10_000
-"""Buckets whose blocks are counted by what they survive."""
+"""The most buckets whose blocks are counted by the losses that they survive."""
 EXPOSED_MAX = 10_000
 """Exposed blocks whose age is kept, the oldest first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tally:
-    """`degraded`: short of a fragment, or with one on loan. `at_risk`: one more node lost makes it unreadable; one more
-    device where the layout never survived a node.
+    """Counts blocks. A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more
+    node makes it unreadable, or one more device if the layout never tolerated the loss of a node.
     """
 
     degraded: int = 0
@@ -41,8 +41,8 @@ class Amount:
 
 @dataclass(slots=True, kw_only=True)
 class Counting:
-    """Of one shard, or the sum over several. `todo`: what can be done now; `waiting`: degraded blocks for which nothing
-    can; `stranded`: as in `Verdict`. `outgoing` and `incoming`: fragments to be moved, by device.
+    """The counts of one or more shards. `todo` can be done now; `waiting` counts degraded blocks that cannot be
+    repaired yet. `stranded` is as in `BlockNeeds`. `outgoing` and `incoming` count fragments to move, by device.
     """
 
     blocks: int = 0
@@ -55,7 +55,7 @@ class Counting:
     outgoing: dict[DeviceId, Amount] = field(default_factory=dict)
     incoming: dict[DeviceId, Amount] = field(default_factory=dict)
     exposed: dict[BlockId, int] = field(default_factory=dict)
-    """Since when (Unix milliseconds)."""
+    """When each block became exposed, in Unix milliseconds."""
     survives: dict[str, Counter[int]] = field(default_factory=dict)
     """By bucket, the blocks seen by how many more devices may be lost; of a shard, and of some buckets if there are too
     many.
@@ -68,7 +68,7 @@ class Counting:
             self.degraded_buckets.add(bucket)
 
     def survive(self, bucket: str, losses: int) -> None:
-        """One more block of the bucket survives so many losses of devices now."""
+        """Counts one block of the bucket that can currently survive `losses` device failures."""
         if bucket in self.survives or len(self.survives) < BUCKETS_MAX:
             self.survives.setdefault(bucket, Counter())[losses] += 1
 
@@ -86,7 +86,7 @@ class Counting:
         self._todo(row, verdict, 1)
 
     def healed(self, row: StoredBlock, verdict: Verdict) -> None:
-        """What was counted as to be done is done."""
+        """Removes a healed block from the pending work."""
         self.degraded = max(0, self.degraded - verdict.degraded)
         self.at_risk = max(0, self.at_risk - verdict.at_risk)
         self.exposed.pop(row.block, None)

@@ -1,4 +1,4 @@
-"""Does several things of healing at once: calls side by side, and changes of rows in one command."""
+"""Batches healing work: runs calls concurrently, and updates many rows in one command."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ YES, NO = "yes", "no"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tally:
-    """What was counted so far, and where to go on: after `after` in `group`; 0: no shard was begun yet."""
+    """The counts so far. The job resumes behind `after` in `group`, which is 0 before the first shard."""
 
     group: int = 0
     after: str = ""

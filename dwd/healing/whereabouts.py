@@ -1,7 +1,7 @@
-"""What still lies on given devices, by the rows of all shards: a drain's progress, and the proof that it is done.
+"""Counts the blocks that remain on given devices, over all shards. This shows a drain's progress and completion.
 
-Counted by the shards' leaders where the rows are, so that asking costs one pass over the rows of those layouts that
-name the devices, and next to nothing once every row names a layout without them.
+Each shard's leader counts its own rows. A count costs one pass over the rows whose layouts include the devices,
+and almost nothing once no row uses such a layout.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ A = TypeVar("A")
 
 
 class Shards(Protocol):
-    """What is asked of metadata; `dwd.meta.client.MetaClient` is one."""
+    """The metadata calls that this module needs. `dwd.meta.client.MetaClient` provides them."""
 
     def shards(self) -> tuple[GroupId, ...]: ...
 
@@ -38,7 +38,7 @@ class Shards(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remaining:
-    """`blocks` have a fragment on the devices; `bytes` are those fragments'."""
+    """The number of blocks with a fragment on the devices, and the size of those fragments."""
 
     blocks: int = 0
     bytes: int = 0
@@ -76,7 +76,7 @@ async def _placed(
     found: Remaining,
     deadline: float,
 ) -> Remaining:
-    """Blocks that lie where their layout says."""
+    """Counts the blocks that are placed according to their layout."""
     layout = topology.layout_of(epoch)
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"layout {epoch} is not known here")
@@ -105,7 +105,7 @@ async def _loaned(
     found: Remaining,
     deadline: float,
 ) -> Remaining:
-    """Blocks whose rows say more than their layout."""
+    """Counts the blocks whose rows record exceptions to their layout."""
     after, more = FROM_THE_START, True
     while more:
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)

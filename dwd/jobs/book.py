@@ -1,4 +1,4 @@
-"""Jobs as operators deal with them: plan, start, look, watch, ask."""
+"""The operations on jobs that operators use: plan, start, read, watch and control."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.fencing import Fence
 
 WATCH_SECONDS = 5.0
-"""A watcher looks at the row at least so often, changed or not: it may have been told too early."""
+"""A watcher rereads the row at least this often, because a notification may have come too early."""
 QUEUED_SECONDS = 5.0
 RESHARDING_SECONDS = 10.0
-"""A plan waits so long for the children of a shard that was split or merged while it was asked."""
+"""How long planning waits for the children of a shard that was split or merged during a query."""
 
 
 class JobBook:
-    """One a node. Every call raises what proposing or asking raises, besides what it names."""
+    """Each node has one. Besides its documented errors, every call raises those of proposals and queries."""
 
     def __init__(self, *, meta: JobMeta, kinds: Iterable[JobKind], clock: Clock) -> None:
         self._meta = meta
@@ -39,7 +39,7 @@ class JobBook:
         return sorted(self._kinds)
 
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
-        """The plan and its hash. Raises NotFound job.no_such_kind and what the kind's `plan` raises."""
+        """Returns the plan and its hash. Raises NotFound job.no_such_kind, or whatever the kind's `plan` raises."""
         found, arguments = self._kinds.get(kind), self._kept(kind, arguments)
         if found is None:
             raise NotFound(
@@ -62,8 +62,8 @@ class JobBook:
         deadline: float,
         fence: Fence | None = None,
     ) -> tuple[JobId, bool]:
-        """The job's id, and whether it was live already. `agreed`: the hash of the plan that was shown; empty: none
-        was, whatever is planned now will do. A job that starts another gives its `fence`.
+        """Starts a job, and returns its id and whether it was already live. `agreed` is the hash of the plan that was
+        shown, or empty to accept any plan. A job that starts another passes its `fence`.
         Raises Conflict job.plan_changed.
         """
         began, arguments = self._clock.monotonic(), self._kept(kind, arguments)
@@ -82,7 +82,7 @@ class JobBook:
         return JobId(receipt.count), receipt.existed
 
     async def get(self, job: JobId, *, deadline: float) -> JobRow:
-        """Linearizable. Raises NotFound."""
+        """Reads the job linearizably. Raises NotFound."""
         found = (await self._meta.read(GetJob(job=job), deadline=deadline)).job
         if found is None:
             raise NotFound(
@@ -97,11 +97,11 @@ class JobBook:
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
     ) -> JobsAnswer:
-        """Newest first."""
+        """Returns a page of jobs, newest first."""
         return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
 
     def live(self) -> tuple[JobRow, ...]:
-        """As this node's copy of control has them."""
+        """Returns the live jobs from this node's copy of the control group."""
         return self._meta.view.live_jobs()
 
     async def ask(self, job: JobId, wish: JobWish, *, deadline: float) -> JobRow:
@@ -110,7 +110,7 @@ class JobBook:
         return await self.get(job, deadline=deadline)
 
     async def watch(self, job: JobId, *, deadline: float) -> AsyncGenerator[JobRow, None]:
-        """The row as it is, then whenever it changed; ends once the job is over, or at `deadline`. Raises NotFound."""
+        """Yields the row now and after each change, until the job ends or `deadline` passes. Raises NotFound."""
         last = await self.get(job, deadline=deadline)
         yield last
         changed = asyncio.Event()

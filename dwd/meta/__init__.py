@@ -1,1 +1,4 @@
-"""Metadata: what the groups replicate, each into one SQLite database, and how the rest of the node reaches it."""
+"""Metadata: the replicated state machines, with one SQLite database for each Raft group.
+
+Commands and queries enter through `client.MetaClient`. `view.ControlView` reads the local copy of the control group.
+"""

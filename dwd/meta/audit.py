@@ -1,6 +1,6 @@
-"""What a node knows and does about the state of its replicas: testifies, is told verdicts, remembers what scans found.
+"""Checks the state of this node's replicas: reports their hashes, quarantines them, and keeps the results of scans.
 
-Every call is for one replica of a group: what is said of one that has been replaced since is not held against its
+Every call refers to one replica of a group. A report about a replica that has since been replaced does not affect its
 successor.
 """
 
@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class Audits(Protocol):
-    """The audit of another node. Every call ends within `seconds` and raises DwError."""
+    """Calls the `StateChecker` of other nodes. Every call ends within `seconds`, and raises DwError on failure."""
 
     async def testify(
         self, node: NodeId, group: GroupId, replica: ReplicaId, index: LogIndex, *, seconds: float
@@ -47,7 +47,7 @@ class Audits(Protocol):
 
 
 class Audit:
-    """One a node, on its event loop."""
+    """Checks local replicas. Each node has one instance, used on its event loop."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -61,7 +61,7 @@ class Audit:
         """Each is called once when a replica here is found wrong, by its own scan or by the majority."""
 
     async def testify(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> Evidence:
-        """Raises NotFound when that replica is not here, Unavailable."""
+        """Reports the state at a checkpoint. Raises NotFound if the replica is not here, or Unavailable."""
         self._require(group, replica)
         quarantined = self._host.status(group).quarantined or ""
         recorded = await self._host.examine(group, lambda machine: machine.state_hash(index))
@@ -69,7 +69,7 @@ class Audit:
         return Evidence(digest=digest, rot=self.rot_of(group) or "", quarantined=quarantined)
 
     async def quarantine(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """What the scan found is dealt with: the state it was found in goes. Raises NotFound, and as `Host`."""
+        """Quarantines the replica, which clears its scan result. Raises NotFound, or whatever `Host` raises."""
         self._require(group, replica)
         await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
         if self._rot.pop(group, None) is None:
@@ -77,7 +77,7 @@ class Audit:
         self.to_rescan.add(group)  # the quarantine may be over before anybody looks
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """Somebody doubts a replica of a group that this node may lead. NO_REPLICA stands for all of them."""
+        """Marks a replica as suspect, in a group that this node may lead. NO_REPLICA means all replicas."""
         if replica == NO_REPLICA and group in self._host.groups():
             self.to_rescan.add(group)
             self.scan_first.add(group)
@@ -86,13 +86,13 @@ class Audit:
             self._suspicions.add(group)
 
     def take_suspicion(self, group: GroupId) -> bool:
-        """Whether anybody was suspected since the last call."""
+        """Returns whether any replica was marked as suspect since the last call."""
         suspected = group in self._suspicions
         self._suspicions.discard(group)
         return suspected
 
     def scanned(self, group: GroupId, found: str | None) -> None:
-        """A scan of the local replica is complete."""
+        """Records the result of a completed scan of the local replica."""
         try:
             replica = self._host.status(group).replica
         except NotFound:
@@ -111,7 +111,7 @@ class Audit:
             listener(group, why)
 
     def rot_of(self, group: GroupId) -> str | None:
-        """What the last scan found in the replica that is here now."""
+        """Returns the corruption that the last scan found in the current local replica."""
         known = self._rot.get(group)
         if known is None:
             return None

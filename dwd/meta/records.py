@@ -1,4 +1,4 @@
-"""Keeps values of one type in control, by name, as JSON.
+"""Stores named values of one type in the control group, as JSON.
 
 Hazard: records outlive the daemon that wrote them. A type may only gain fields, and those need defaults.
 """
@@ -29,7 +29,7 @@ UPDATE_ATTEMPTS = 20
 
 
 class RecordKeeper(Protocol):
-    """What records need of metadata. `MetaClient` has it, and so does `JobMeta`."""
+    """The metadata calls that records need. `MetaClient` and `JobMeta` provide them."""
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
 

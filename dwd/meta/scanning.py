@@ -14,7 +14,7 @@ from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.scanning.queries import ROWS_MAX, ObjectColumns, ScanObjects
 
 PAGE_BYTES = MIB
-"""What a page should hold. Pages grow towards it, so that a scan that ends early has cost little."""
+"""The target size of a page. Pages start smaller, so that a scan that ends early is cheap."""
 GROWTH = 4
 
 

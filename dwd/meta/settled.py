@@ -1,7 +1,7 @@
-"""Which groups a background worker need not look at: it found nothing to do, and nothing has changed since.
+"""Tracks the groups that a worker can skip, because it found no work there and nothing has changed since.
 
-A look is a linearizable read: it wakes a group that rests (`dwd.raft.host.hibernation`). What a worker may find changes
-with the group's applied index, which this node knows without asking anybody.
+Checking a group takes a linearizable read, which wakes it from hibernation (`dwd.raft.host.hibernation`). New work
+changes the group's applied index, which this node knows locally.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ ALWAYS = float("inf")
 
 
 class Settled:
-    """Of one worker."""
+    """The idle groups of one worker."""
 
     def __init__(self) -> None:
         self._known: dict[GroupId, tuple[LogIndex, float]] = {}
 
     def keep(self, groups: Iterable[GroupId]) -> None:
-        """Forget what was settled in others: what happens there while they are led elsewhere is not seen here."""
+        """Forgets all other groups, because this node misses their changes while another node leads them."""
         kept = set(groups)
         self._known = {group: known for group, known in self._known.items() if group in kept}
 
     def note(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
-        """There was nothing to do at `index`, asked for before looking; at `until` look again all the same."""
+        """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
         self._known[group] = (index, until)
 
     def forget(self) -> None:
-        """Something else changed: look at all of them."""
+        """Forgets all groups, so that each is checked again after an outside change."""
         self._known.clear()
 
     def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:

@@ -1,5 +1,5 @@
-"""Placement: which device is to hold which fragment, under which profile.
+"""Placement: decides which device stores which fragment, under which profile.
 
-It turns members and policies into versioned layouts, and answers from memory. A question enters by `core.placement`
-and `policies`; nothing leaves but values. It reads and writes no fragment: `dwd.devices` and `dwd.blocks` do.
+It computes versioned layouts from members and policies, in memory. Calls enter through `core.placement` and
+`policies`, and only return values. `dwd.devices` and `dwd.blocks` read and write the fragments.
 """

@@ -1,4 +1,4 @@
-"""What steering keeps in control, so that it outlasts a leader: decisions, the ledger, and the seasons of shards."""
+"""Stores the balancer's decisions, budget and seasonal loads in the control group, so that they outlast a leader."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _LEDGER, _SEASONS, _ONE = "shard.ledger", "shard.seasons", "day"
 
 
 class Books:
-    """Every call raises what records raise. Only the leader of control writes."""
+    """Every call raises whatever `Records` raises. Only the control group's leader writes."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -43,7 +43,7 @@ class Books:
         return list(deque(found, maxlen=limit))
 
     async def ledger(self) -> tuple[Ledger, int]:
-        """Returns the ledger and its revision."""
+        """Returns the change budget and its revision."""
         kept = await self._ledgers.find(_ONE)
         return (kept.value, kept.revision) if kept else (Ledger(), ABSENT)
 

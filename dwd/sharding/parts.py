@@ -1,4 +1,4 @@
-"""What a node has for its shards."""
+"""Groups the sharding components of a node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.sharding.survey import ShardSurvey
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShardParts:
-    """`gauges` and `steering` are workers."""
+    """`gauges` and `balancer` are workers."""
 
     gauges: Gauges
     survey: ShardSurvey

@@ -1,7 +1,7 @@
-"""Surveys the shards once a window on the leader of control, and starts the job that `Steering` decides on.
+"""Polls the shards once per window on the control group's leader, and starts the job that `ShardBalancer` chooses.
 
-The ledger is charged before the job starts, by compare-and-swap. So two leaders never both act, and a leader that dies
-in between has only spent a little of the budget in vain.
+The budget is charged by compare-and-swap before the job starts. So two leaders never both act, and a leader that dies
+in between only wastes a little of the budget.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class SteeringWorker:
     def __init__(
         self, *, meta: MetaClient, survey: ShardSurvey, books: Books, jobs: Callable[[], JobBook], clock: Clock
     ) -> None:
-        """`jobs` returns the book, which exists only once all kinds of jobs do."""
+        """`jobs` returns the job store, which is built only after all job kinds."""
         self._meta, self._survey, self._books, self._jobs, self._clock = meta, survey, books, jobs, clock
         self._looked = clock.monotonic()
         self._steering: Steering | None = None

@@ -1,1 +1,4 @@
-"""What the cluster survives: the cost of one more loss, the goals of buckets, maintenance, and autopilot."""
+"""Fault tolerance: the cost of one more failure, the survival goals of buckets, maintenance, and autopilot.
+
+Queries enter through `assessor.Assessor`. Changes enter through `maintenance` and `autopilot`.
+"""

@@ -1,1 +1,1 @@
-"""What devices decide without doing it: how a scrub goes through a device. Pure: no I/O, clock or randomness."""
+"""Schedules the scrubs of a device. Pure: no I/O, clock or randomness."""

@@ -1,7 +1,7 @@
-"""When a device is scrubbed, and how much of it is due: arithmetic over times that the caller passes in.
+"""Computes when a device is scrubbed and how fast, from times that the caller passes in.
 
-A pass spreads over its period: what is left of it, divided by the time that is left, is its rate. So a device that was
-away catches up evenly, and one that is nearly empty is read a fragment at a time.
+A pass is spread over its period: its rate is the remaining bytes divided by the remaining time. So a device that was
+offline catches up evenly, and a nearly empty one is read one fragment at a time.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ PERIOD_DAYS = Setting(
     affects="Every fragment is read and verified once in so many days. Passes under way adapt their rate at once.",
 )
 HURRY_MAX = 20.0
-"""How many times its usual rate a pass goes at most when it is late: late is better than all at once."""
+"""A late pass runs at most this many times its usual rate, because finishing late is better than a burst."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +66,8 @@ class ScrubState:
         return ScrubState(current=ended, last=ended)
 
     def is_due(self, now_ms: int, period_days: float, *, holds: bool) -> bool:
-        """Whether a pass should begin: a period after the last one began, so that each period has one; at once on a
-        device that held nothing then and does now. Where nothing is held there is nothing to read.
+        """Returns whether a pass should start: one period after the last one started, or at once if the device was
+        empty then and has data now. An empty device is never due.
         """
         if self.current.running or not holds:
             return False
@@ -77,7 +77,7 @@ class ScrubState:
 
 
 def rate_of(current: Pass, now_ms: int, days: float) -> float:
-    """Bytes a second that the pass needs to end in time; no less than usual, and at most HURRY_MAX times that."""
+    """Returns the bytes per second needed to finish in time, between the usual rate and HURRY_MAX times that."""
     period = days * DAY_SECONDS
     usual = max(1, current.total_bytes) / period
     left = period - (now_ms - current.began_ms) / 1000

@@ -1,1 +1,1 @@
-"""What one device holds: fragments in append-only volumes, found through an index that the volumes can rebuild."""
+"""Stores one device's fragments in append-only volumes, with an index that can be rebuilt from them."""

@@ -1,1 +1,1 @@
-"""What a change of the nodes would mean. Sans-IO."""
+"""Predicts the effects of removing or replacing a node. This package does no I/O."""

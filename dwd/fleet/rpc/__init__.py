@@ -1,1 +1,1 @@
-"""What other nodes are asked for the jobs of nodes."""
+"""Fetches the state of other nodes for the jobs that act on nodes and devices."""

@@ -1,1 +1,1 @@
-"""What a block needs, judged by its row, its layout and the devices. Pure: no I/O, clock or randomness."""
+"""Decides what a block needs from its row, its layout and the devices. Pure: no I/O, clock or randomness."""

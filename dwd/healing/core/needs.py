@@ -1,9 +1,9 @@
-"""What one block needs, by its row, the newest layout and who is up: pure judgement, the same for every shard's leader.
+"""Decides what a block needs from its row, the newest layout and device health. Every leader gets the same result.
 
-Words: a fragment is *away* while its device is not up; a block is *degraded* while a fragment is away, missing or on
-loan; *at risk* while one more loss of a domain makes it unreadable; *exposed* when it is both.
+Terms: a fragment is *away* while its device is not up. A block is *degraded* while a fragment is away, missing or
+handed off, *at risk* while losing one more domain would make it unreadable, and *exposed* when it is both.
 
-The domain is the node; where the layout itself never survived a node, it is the device
+The domain is the node. If the layout never tolerated the loss of a node, it is the device
 (`dwd.placement.core.substitutes`).
 """
 
@@ -65,9 +65,9 @@ class World:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """`cause` None: nothing can be done now, or nothing is to be done. `margin`: how many more domains may be lost;
-    negative: not readable now. `advance`: the row alone is behind, its fragments lie where the newest layout wants
-    them. `moves`: fragments that something else than their own place holds, as (index, from, to).
+    """What a block needs. `cause` is None if nothing can or must be done now. `margin` is how many more domains may be
+    lost, and is negative if the block is unreadable. With `advance`, the fragments already match the newest layout and
+    only the row is behind. `moves` lists the misplaced fragments as (index, from, to).
     """
 
     cause: Cause | None
@@ -129,7 +129,7 @@ def judge(
     world: World,
     nodes: Mapping[DeviceId, NodeId],
 ) -> Verdict:
-    """`where`: fragments by the row; `intended`: by the row's own layout; `target`: by the newest."""
+    """Compares fragment locations: `where` by the row, `intended` by its layout, `target` by the newest layout."""
     scheme = parse_scheme(row.profile)
     there = {index: device for index, device in where.items() if device not in world.down and device in nodes}
     domain = _domain(intended, nodes, scheme.parity)

@@ -1,1 +1,1 @@
-"""What nodes ask of each other in order to heal blocks."""
+"""The calls between nodes that rebuild fragments."""

@@ -1,1 +1,1 @@
-"""Which node runs which job: decisions without I/O."""
+"""Decides which node runs which job. This package does no I/O."""

@@ -1,1 +1,1 @@
-"""The state machines: commands, rows and queries as values, and what each does to a database. Sans-IO."""
+"""The state machines: commands, rows and queries, and their effects on a database. This package does no I/O."""

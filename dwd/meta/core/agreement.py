@@ -1,9 +1,9 @@
-"""Which replicas' states are right, by what each recorded at one checkpoint. The majority is.
+"""Finds diverged replicas by comparing the state hashes that they recorded at one checkpoint.
 
-A state counts for what it recorded if nobody has reason to doubt that it still is what was recorded: a replica whose
-scan found other rows than were written, or that is in quarantine, counts for nothing. Right is what more than half of
-all voters with data recorded, whether the others answered or not: fewer prove nothing, for the silent ones may agree
-with whoever is wrong. So of two voters with data neither is ever judged; what they disagree about is for people.
+A replica's hash is ignored if the replica is in quarantine, or if its scan found rows that differ from those written.
+The correct hash is the one that more than half of all data voters recorded, counting those that did not answer.
+Fewer prove nothing, because the silent voters may agree with the other side. So with two data voters neither is ever
+declared wrong, and an operator must resolve their disagreement.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from dwd.base.ids import NodeId, ReplicaId
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """What a replica's node said when asked for one checkpoint."""
+    """A node's report about one replica at one checkpoint."""
 
     digest: bytes = b""
-    """Empty: nothing is recorded for it, or not yet."""
+    """It is empty if no hash has been recorded for the checkpoint."""
     rot: str = ""
     quarantined: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Witnessed:
-    """A member that holds data, and its testimony; None: its node did not answer."""
+    """A member that stores data, and its report. The report is None if its node did not answer."""
 
     node: NodeId
     replica: ReplicaId
@@ -48,17 +48,17 @@ class Wrong:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """`right` are the voters whose state is right, empty when that is not known; `disputed` says why then."""
+    """`right` lists the voters with the correct state. If that is unknown, it is empty and `disputed` says why."""
 
     right: tuple[NodeId, ...]
     wrong: tuple[Wrong, ...]
     disputed: str
     complete: bool
-    """Everybody who can has testified: asking again would bring nothing new."""
+    """Every member that can report has done so, and asking again would add nothing."""
 
 
 def judge(members: Sequence[Witnessed], index: int) -> Verdict:
-    """`members` are all that hold data."""
+    """Compares the reports. `members` must include every member that stores data."""
     voters = [member for member in members if member.votes]
     counts = Counter(member.said.digest for member in voters if member.said is not None and member.sound)
     complete = all(m.said is not None and (m.said.digest or m.said.quarantined) for m in members)
@@ -80,7 +80,7 @@ def judge(members: Sequence[Witnessed], index: int) -> Verdict:
 
 
 def _fault(said: Evidence, right: bytes, index: int) -> str:
-    """Why a replica is wrong; empty if it is not, or is dealt with already."""
+    """Returns why a replica is wrong, or an empty string if it is correct or already handled."""
     if said.quarantined:
         return ""
     if said.rot:

@@ -177,7 +177,7 @@ class ShardCommands:
 
 
 class TrailCommands:
-    """No job writes to the trail, and every command writes all that it changes."""
+    """Applies the audit log's commands. No job sends them, and each writes all of its changes at once."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx

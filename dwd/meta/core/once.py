@@ -1,14 +1,14 @@
-"""Requests that take effect once although they come again as new commands: with the key that their client gave them.
+"""Idempotency keys, which make a request take effect once even if it is retried as a new command.
 
-A session (dwd.meta.core.sessions) knows a command that one node sends twice. A client that got no answer may turn to
-another node, and brings its bytes again: that is another command, of other blocks. Both say the same `Once`. What the
-first came to is kept for KEPT_MS, in the transaction that carried it out; whoever comes later gets that outcome.
+A session (dwd.meta.core.sessions) detects a command that one node sends twice. But a client may retry at another node
+and upload its data again, which makes a new command with other blocks. Both commands carry the same `Once`. The first
+stores its outcome for KEPT_MS, in its own transaction, and later commands get that outcome.
 
-Kept are receipts, and refusals that are meant for clients. One between proposer and group (its code begins with
-`meta.`) changed nothing and says nothing of the request.
+Receipts are stored, and so are errors meant for clients. An error between proposer and group (its code begins with
+`meta.`) is not stored, because it changed nothing and says nothing about the request.
 
 Source: IETF draft "The Idempotency-Key HTTP Header Field".
-Invariant: in a group of an earlier version than VERSION nothing is kept, as by the daemons that do not know of it.
+Invariant: a group below VERSION stores nothing, which matches the daemons that lack this feature.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Tx
 
 VERSION = 6
-"""The version of a group from which on it keeps answers."""
+"""The first group version that stores outcomes."""
 KEPT_MS = DAY_MS
 KEPT_MAX = 1_000_000
-"""Answers of one group."""
+"""The most outcomes that one group stores."""
 FORGOTTEN_AT_ONCE = 4
-"""Old answers that go with each new one: fewer and fewer are left."""
+"""How many expired outcomes each new one deletes, so that their number shrinks."""
 ANSWERED = "meta.answered_before"
 _TABLE = """
 CREATE TABLE answered (
@@ -54,10 +54,10 @@ def upgrade(tx: Tx) -> None:
 
 
 def recall(tx: Tx, once: Once, at: At) -> Outcome | None:
-    """What the request came to before; None if it is to be carried out now and then given to `remember`.
+    """Returns the request's earlier outcome. On None, the caller applies the command and then calls `remember`.
 
-    A receipt comes as Conflict meta.answered_before (`receipt_of` has it): the command that brings it changed nothing,
-    so its blocks are not the object's. Conflict objects.idempotency_key_reused: the key stands for another request.
+    A receipt is wrapped in Conflict meta.answered_before (see `receipt_of`): the retry changed nothing, so its blocks
+    are not the object's. Conflict objects.idempotency_key_reused means that the key belongs to another request.
     """
     row = tx.row("SELECT request, answered_ms, outcome FROM answered WHERE key = ?", (once.key,))
     if row is None or row[1] <= stamp_ms(at.stamp) - KEPT_MS:
@@ -80,7 +80,7 @@ def answered_before(receipt: Receipt) -> Conflict:
 
 
 def remember(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
-    """Keep what the request came to, and forget a few that were kept long enough."""
+    """Stores the request's outcome, and deletes a few expired ones."""
     now = stamp_ms(at.stamp)
     tx.run(
         "DELETE FROM answered WHERE key = ? OR number IN"
@@ -97,7 +97,7 @@ def remember(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
 
 
 def receipt_of(error: DwError) -> Receipt | None:
-    """The receipt that an earlier command of the same request got; None when `error` says something else."""
+    """Returns the receipt of an earlier command of the same request, or None for any other error."""
     found = error.fields.get("receipt")
     if error.code != ANSWERED or not isinstance(found, str):
         return None
@@ -106,7 +106,7 @@ def receipt_of(error: DwError) -> Receipt | None:
 
 
 def _full(tx: Tx, at: At) -> Busy | None:
-    """Whether as many answers are kept as may be, none of them old enough to go."""
+    """Returns an error if the table is full and no outcome has expired."""
     ends = tx.row("SELECT (SELECT min(number) FROM answered), (SELECT max(number) FROM answered)")
     if ends is None or ends[0] is None or ends[1] - ends[0] + 1 < KEPT_MAX:
         return None

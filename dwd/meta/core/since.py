@@ -1,7 +1,7 @@
-"""Which version of its group a command needs: a binary that does not know a command stops at it in the log.
+"""The group version that each command needs. A binary stops applying the log at a command that it does not know.
 
-A group is of a version only once every node runs a binary that knows it, its commands among the rest. So whoever
-proposes sends nothing that a member may not know, and the group itself refuses what it has no tables for yet.
+A group reaches a version only when every node's binary knows that version and its commands. So proposers send
+nothing that a member might not know, and the group refuses commands whose tables it does not have yet.
 """
 
 from __future__ import annotations
@@ -87,19 +87,17 @@ SINCE: Mapping[type[object], int] = {
     DropCopies: DROP_COPIES_VERSION,
     MergeBuckets: MERGE_BUCKETS_VERSION,
 }
-"""Commands that not every version knows, each with the first one that does. It never changes once it was released."""
+"""Maps each later command to the first version that knows it. A released entry never changes."""
 
 
 def needed_version(command: object, *, once: bool = False) -> int:
-    """The least active version of a group that carries out the command, and with `once` keeps what its request came to
-    (`dwd.meta.core.once`).
-    """
+    """Returns the lowest group version that applies the command and, with `once`, stores its outcome."""
     return max(SINCE.get(type(command), OLDEST), answers.VERSION if once else OLDEST)
 
 
 def require_version(command: object, active: int, *, once: bool = False) -> None:
-    """Raises Conflict where a group whose version is `active` has members that may not know the command, or that its
-    request is to take effect `once`.
+    """Raises Conflict if a group at version `active` may have members that do not know the command or, with `once`,
+    idempotency keys.
     """
     needed = needed_version(command, once=once)
     if active < needed:
@@ -107,7 +105,7 @@ def require_version(command: object, active: int, *, once: bool = False) -> None
 
 
 def too_early(what: str, needed: int) -> Conflict:
-    """Returns what a feature says behind its gate. Versions of the first series need no finalising."""
+    """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
     series = next((one.name for one in SERIES if one.version >= needed), "")
     hint = f"upgrade every node to {f'dwd {series}' if series else 'a later dwd'}, then run `dwctl upgrade finalize`"
     if series == SERIES[0].name:

@@ -1,12 +1,12 @@
-"""Counts the operations of a shard in bounded memory: how many, on which keys most, and a sample of their keys.
+"""Summarizes a shard's operations in bounded memory: their number, the hottest keys, and a sample of keys.
 
 Invariants:
 * a listed key was used between `count - error` and `count` times, and any other key at most `floor` times;
-* `floor` is at most `operations / (HOT_KEYS + 1)`, also after tallies were joined;
-* the sample holds the keys that drew the lowest lots, so the samples of two tallies join into a fair one.
+* `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged;
+* the sample has the keys with the lowest random numbers (lots), so two samples merge into an unbiased one.
 
 Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Keys are evicted in batches, which costs O(1) an operation
-without their linked buckets. Agarwal et al. 2012, "Mergeable summaries", shows that joining keeps the bound.
+without their linked buckets. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Tally:
                 self._thin()
 
     def absorb(self, other: Tally) -> None:
-        """Adds what another tally has counted, and leaves that one as it is."""
+        """Adds the counts of another sketch, without changing that sketch."""
         self.operations += other.operations
         self.bytes += other.bytes
         self.seconds += other.seconds
@@ -79,7 +79,7 @@ class Tally:
 
 @dataclass(slots=True, kw_only=True)
 class Traffic:
-    """What one replica has answered and what it has applied."""
+    """The reads and writes of one replica."""
 
     reads: Tally = field(default_factory=Tally)
     writes: Tally = field(default_factory=Tally)

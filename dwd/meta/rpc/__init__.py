@@ -1,1 +1,1 @@
-"""Proposals and queries between nodes, over one stream a peer."""
+"""Carries proposals and queries between nodes, over one stream per peer."""

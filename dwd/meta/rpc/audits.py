@@ -1,4 +1,4 @@
-"""The audit of other nodes, asked over gRPC."""
+"""Calls the state checker of other nodes over gRPC."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.rpc.channels import Channels
 
 
 class GrpcAudits:
-    """`dwd.meta.audit.Audits` over the channels of the node."""
+    """Implements `StateCheckPeers` over the node's channels."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

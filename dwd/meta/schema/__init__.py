@@ -1,1 +1,1 @@
-"""The tables, as SQL that reads as documentation: `common.sql` for every group, and one file a kind of group."""
+"""The tables as commented SQL: `common.sql` for every group, and one file for each kind of group."""

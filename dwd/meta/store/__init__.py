@@ -1,1 +1,1 @@
-"""Databases on disk: generations, the writer that applies, the readers that answer."""
+"""The databases on disk: their generations, the writer that applies commands, and the readers that answer queries."""

@@ -1,7 +1,7 @@
-"""A copy of a database while it is being written: SQLite's backup, at full speed, from a read transaction of its own.
+"""Copies a live database with SQLite's backup API, at full speed, in a separate read transaction.
 
-The transaction is held from the position read to the last page, so the copy is of that instant; it ends with the copy,
-for it keeps checkpoints from moving the WAL whole. The copy is for sending: no sync, no journal, nothing to recover.
+The transaction covers the log position and all pages, so the copy is consistent. It ends with the copy, because it
+blocks full WAL checkpoints. The copy is only sent to others, so it needs no sync, journal or recovery.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PAGES_A_STEP = 4_096
 
 
 def copy_database(path: Path, target: Path, *, vfs: str) -> SnapshotMeta:
-    """Write a copy of `path` to `target`; where it stands. Blocking. Raises NoSpace, Corrupt, apsw.Error."""
+    """Copies `path` to `target` and returns its log position. Blocks. Raises NoSpace, Corrupt, apsw.Error."""
     target.unlink(missing_ok=True)
     source = database.connect_reader(path, vfs=vfs)
     try:

@@ -24,7 +24,7 @@ from dwd.runtime.pacing import Pacer
 
 BATCH_ROWS = 500
 PACE = 1.0
-"""It rests for as long as it works, since the node serves clients meanwhile."""
+"""A dry run pauses for as long as it works, because the node is also serving clients."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,13 +32,13 @@ class Rehearsed:
     rows: int = 0
     """How many rows were walked."""
     seconds: float = 0.0
-    """How long the work took, without the rests."""
+    """How long the work took, without the pauses."""
     fault: str = ""
     """Why the migrations would fail. It is empty where they ran to their end."""
 
 
 def rehearse(copy: Path, known: Versions, target: int, *, clock: Clock, stop: threading.Event) -> Rehearsed:
-    """Takes the copy to the version. It blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
+    """Migrates the copy to `target`. Blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
     with translated("rehearsing migrations"), closing(apsw.Connection(str(copy))) as connection:
         connection.execute("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = OFF").fetchall()
         connection.pragma("trusted_schema", "OFF")  # as in a replica, where it limits what triggers may call
@@ -68,7 +68,7 @@ def rehearse(copy: Path, known: Versions, target: int, *, clock: Clock, stop: th
 
 
 def _explained(error: Conflict) -> str:
-    """Adds SQLite's own words, which a replica may not put into a refusal."""
+    """Adds SQLite's own message, which a replica must not put into a refusal."""
     cause = error.__cause__
     while cause is not None and not isinstance(cause, apsw.Error):
         cause = cause.__cause__

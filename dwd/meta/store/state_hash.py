@@ -67,7 +67,7 @@ class _Progress:
 
 
 class StateKeeper:
-    """One connection's; used on its thread. `load` before anything else, and after a rollback."""
+    """Maintains one connection's state hash, on its thread. Call `load` first, and again after a rollback."""
 
     def __init__(self, connection: apsw.Connection, *, group: int) -> None:
         self._connection = connection

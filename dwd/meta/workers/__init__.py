@@ -1,1 +1,1 @@
-"""Background work of metadata: membership, liveness, deletion, upkeep. Each acts only where this node leads."""
+"""Background workers for membership, liveness, deletion and housekeeping. They act on groups that this node leads."""

@@ -1,8 +1,8 @@
-"""Depots: places on other S3 servers where blocks of a storage class are kept.
+"""Remote tiers: locations on other S3 servers that store the blocks of a storage class.
 
-A depot is written REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. Its scheme, "depot-" and 16 hex digits, is made from that text
-alone: it stands in block rows as the scheme of a block, and is the name of the control setting that holds the text. So
-one scheme means one place for ever, whoever sets it, and two operators cannot give it two meanings.
+A tier is written REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. Its scheme, "depot-" and 16 hex digits, derives only from that
+text. Block rows store the scheme, and a cluster setting of that name stores the text. So a scheme always means the same
+location, and two operators cannot define it differently.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _TEXT = re.compile(r"([a-zA-Z0-9][a-zA-Z0-9._-]{0,62})/([a-z0-9][a-z0-9.-]{1,61}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Depot:
-    """`prefix` has no slash at its end."""
+    """The location of a remote tier. `prefix` has no trailing slash."""
 
     remote: str
     bucket: str
@@ -32,7 +32,7 @@ class Depot:
 
     @property
     def scheme(self) -> str:
-        """As block rows name it."""
+        """The tier's name in block rows."""
         return f"{DEPOT_MARK}{hashlib.sha256(str(self).encode()).hexdigest()[:16]}"
 
 

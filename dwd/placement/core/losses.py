@@ -1,6 +1,6 @@
-"""What the loss of one more failure domain does to blocks that lie where a layout says.
+"""Computes how the loss of one more failure domain affects blocks that are placed according to a layout.
 
-Invariants: a device that is down counts as lost once, whichever domain is lost besides. The worst partition decides.
+Invariants: a device that is down counts as lost once, whichever domain is also lost. The worst partition decides.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Keeps account of the changes that the cluster made by itself: when the last one was, and how many keys moved.
+"""Tracks the cluster's automatic shard changes: when the last one happened, and how many keys moved.
 
-Times are compared by their distance. What a leader wrote whose clock was days ahead then holds nothing up for days.
+Times are compared by absolute difference, so a leader whose clock was days ahead does not block changes for days.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Chooses the replica that should move to another node, so that nodes added later get shards and busy ones relief.
+"""Chooses a replica to move to another node, so that new nodes get shards and busy nodes shed load.
 
 Invariants:
-* a move leaves the voters where the cluster itself would keep them, so it never spreads a shard worse over zones
+* a move leaves the voters where the cluster itself would keep them, so it never worsens a shard's spread over zones
   or racks;
 * the voter with the highest priority stays, and so do the members that an operator pinned;
-* every move brings two nodes nearer to each other, by their replicas or by their load, so moves come to an end.
+* every move narrows the gap between two nodes, in replicas or in load, so balancing terminates.
 """
 
 from __future__ import annotations

@@ -44,7 +44,7 @@ def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, crite
 
 
 def describe(median: Median) -> str:
-    """Says how the load lies on the keys, and what follows from that for a split."""
+    """Describes how the load is distributed over the keys, and what that means for a split."""
     match median.spread:
         case Spread.IDLE:
             return "too few requests name keys to find a load median"
@@ -58,7 +58,7 @@ def describe(median: Median) -> str:
 
 
 def _by_load(wish: Decision, median: Median, share: float) -> Decision:
-    """`share` is that of the limit which the load has, or is going to have."""
+    """`share` is the current or forecast load as a fraction of the limit."""
     holds = {Spread.IDLE: Hold.NO_KEYS, Spread.SINGLE_KEY: Hold.SINGLE_KEY, Spread.MOVING: Hold.MOVING_LOAD}
     if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
         wish = wish.noting(f"the other keys are above the limit even without {key_text(median.hottest)}")

@@ -1,11 +1,11 @@
-"""Decides, once a window, what the cluster does about its shards: at most one split, merge or move.
+"""Chooses at most one shard split, merge or move per window.
 
-Splits come first, the most pressed shard first. Then comes a merge, then a move.
+Splits have priority, starting with the most overloaded shard. Merges come next, then moves.
 
 Invariants:
-* nothing is begun while another job of shards is live, within the minimum gap, or beyond the daily budget;
-* a cut between buckets, which only the founding of a cluster makes, is never merged away;
-* an action that is held back for the same reason as before makes no second decision.
+* nothing starts while another shard job is live, within the minimum gap, or beyond the daily budget;
+* a boundary between buckets, which is only made when the cluster is created, is never merged away;
+* an action that is deferred for the same reason as before produces no second decision.
 """
 
 from __future__ import annotations
@@ -53,11 +53,11 @@ class Situation:
     concerned: Collection[GroupId] = ()
     """The shards that live jobs work on. Their load is in part that work's."""
     backup: str = ""
-    """The job of a backup that is getting on. A split sets it back to its last checkpoint."""
+    """The job of a backup that is making progress. A split sets it back to its last checkpoint."""
 
 
 class Steering:
-    """Each window takes `observe`, then `keys_wanted`, then `decide` with those keys."""
+    """In each window, call `observe`, then `keys_wanted`, then `decide` with those keys."""
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
         """`seasons` are what an earlier leader of control had learnt."""
@@ -172,7 +172,7 @@ class Steering:
 
 
 def _checked(wish: Decision, seen: Situation) -> Decision:
-    """Holds a wish against what limits the whole cluster."""
+    """Checks a proposed action against the cluster-wide limits."""
     rules, ledger = seen.rules, seen.ledger
     if wish.held:
         return wish
@@ -190,7 +190,7 @@ def _checked(wish: Decision, seen: Situation) -> Decision:
 
 
 def _job_in_the_way(wish: Decision, seen: Situation) -> str:
-    """Returns why the wish waits for a job, or nothing."""
+    """Returns why the proposed action must wait for a job, or an empty string."""
     if seen.job:
         return f"job {seen.job} is under way"
     if seen.backup and wish.action is Action.SPLIT:

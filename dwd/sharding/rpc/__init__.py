@@ -1,1 +1,1 @@
-"""The reports of nodes about their shards, on the wire."""
+"""Carries shard reports between nodes."""

@@ -1,1 +1,1 @@
-"""Judges a picture of the cluster, without I/O."""
+"""Evaluates a snapshot of the cluster. This package does no I/O."""

@@ -31,7 +31,7 @@ class GoalState(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Aim:
-    """A bucket with a goal, which stands in its policy. `shards` hold its keys."""
+    """A bucket whose policy has a survival goal. `shards` store its keys."""
 
     bucket: str
     policy: Policy
@@ -47,7 +47,7 @@ class Verdict:
 
 
 class GoalJudge:
-    """Judges any number of buckets by one picture."""
+    """Checks any number of buckets against one snapshot."""
 
     def __init__(self, picture: Picture) -> None:
         self._picture = picture

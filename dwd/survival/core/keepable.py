@@ -1,7 +1,7 @@
-"""Checks a survival goal when it is set, from this node's copy of control alone.
+"""Checks a survival goal when it is set, using only this node's copy of the control group.
 
-It goes by the voters that the cluster aims at, with every node up. So neither a node that is down nor a change of
-members that is under way decides whether a goal is accepted.
+The check assumes the desired voters, with every node up. So neither a failed node nor a membership change in progress
+affects whether a goal is accepted.
 """
 
 from __future__ import annotations

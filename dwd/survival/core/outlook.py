@@ -1,9 +1,9 @@
-"""What one more loss would cost, for every failure domain at once.
+"""Computes the cost of one more loss, for all failure domains at once.
 
-One pass over the partitions for each level and width, and one over the groups for each level, answer all questions. So
-the work does not grow with the number of domains that are asked about.
+It takes one pass over the partitions for each level and width, and one over the groups for each level. So the work does
+not grow with the number of domains queried.
 
-Hazard: a block is taken to lie where its layout says. `Stock.doubts` tells of those that do not.
+Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.doubts` reports those that are not.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ class _Votes:
 
 
 class Outlook:
-    """Answers for one picture, and computes each thing once.
+    """Analyzes one snapshot, and caches each result.
 
-    `without`: these nodes are taken to be off. `mended`: whatever is down and was not given up is taken to be back.
+    The nodes in `without` are assumed down. With `mended`, all that is down and not given up is assumed to be back.
     """
 
     def __init__(self, picture: Picture, *, without: Collection[NodeId] = (), mended: bool = False) -> None:
@@ -108,7 +108,7 @@ class Outlook:
         return {group: domain for domain, groups in self._votes_at(level).stopped.items() for group in groups}
 
     def named(self, level: Goal, domain: Hashable) -> str:
-        """Returns what people call a domain."""
+        """Returns a domain's display name."""
         if isinstance(domain, tuple):
             zone, rack = domain
             return f"rack {rack}" if rack else f"the unnamed rack of {self.named(Goal.ZONE, zone)}"

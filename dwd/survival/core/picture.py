@@ -1,4 +1,4 @@
-"""The cluster at one moment, as far as it decides what is survived."""
+"""A snapshot of the cluster state that determines which failures it survives."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Picture:
 
 
 def stock_of(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> Stock:
-    """Sums what shards have counted. Blocks in depots lie on no device here, and are left out."""
+    """Sums the shards' counts. Blocks in remote tiers are on no local device, and are omitted."""
     blocks, astray = Counter[Profile](), 0
     for one in holdings:
         if not is_depot(one.profile):

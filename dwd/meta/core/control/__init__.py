@@ -1,1 +1,1 @@
-"""Group 0: topology, layouts, buckets, users, keys, settings, the shard map."""
+"""The control group (group 0). It stores the topology, layouts, buckets, users, keys, settings and shard map."""

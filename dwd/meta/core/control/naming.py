@@ -1,4 +1,4 @@
-"""Nodes and devices as operators name them: a node by its name, either by its id or the beginning of it."""
+"""Looks up nodes and devices from operator input: by id or id prefix, and nodes also by name."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ NODES, DEVICES = "dwctl node list", "dwctl device list"
 
 
 def node_named(topology: Topology, wanted: str) -> NodeRow:
-    """Raises NotFound; InvalidArgument when several ids begin like this."""
+    """Returns the node. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
     by_name = {row.name: row for row in topology.nodes}
     if wanted in by_name:
         return by_name[wanted]
@@ -32,13 +32,13 @@ def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
 
 
 def device_named(topology: Topology, wanted: str) -> DeviceRow:
-    """Raises NotFound; InvalidArgument when several ids begin like this."""
+    """Returns the device. Raises NotFound, or InvalidArgument if the id prefix is ambiguous."""
     by_id = {hex_id(row.device): row for row in topology.devices}
     called = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}
     return by_id[chosen_id(wanted, called, what="device", see=DEVICES)]
 
 
 def node_name(topology: Topology, node: NodeId) -> str:
-    """Its id where it is no member (any more)."""
+    """Returns the node's name, or its id if it is not a member."""
     row = topology.node(node)
     return hex_id(node) if row is None else row.name

@@ -1,4 +1,4 @@
-"""Which version of the cluster's keys a box must be sealed with that a command brings: the present one."""
+"""Checks that the secrets in a command are encrypted with the current version of the cluster's keyring."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ def present_version(reader: Reader) -> int:
 
 
 def require_present(control: Control, box: bytes) -> None:
-    """Raises Busy meta.keyring_stale when the box is sealed with another version than the present one."""
+    """Raises Busy meta.keyring_stale unless the box is encrypted with the current version."""
     if len(box) >= OVERHEAD_BYTES:
         require_keyring(control, box_version(box))
 
 
 def require_keyring(control: Control, version: int) -> None:
-    """Raises Busy meta.keyring_stale; `version` 0 is not told."""
+    """Raises Busy meta.keyring_stale unless `version` is current, or is 0 for unspecified."""
     present = present_version(control.tx)
     if version and present and version != present:
         raise Busy("meta.keyring_stale", "the keys of the cluster were rotated a moment ago", hint="try again")

@@ -1,1 +1,1 @@
-"""Migrations of a group: how its rows get from one active version to the next, and back."""
+"""Schema migrations, which take a group's rows from one active version to the next, and back."""

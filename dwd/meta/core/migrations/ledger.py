@@ -1,4 +1,4 @@
-"""The ledger: a row for each migration that a group has applied, with the cursor of one that is under way."""
+"""Stores a row for each migration that a group has applied, with a cursor while the migration is running."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def keep(tx: Tx, row: LedgerRow) -> None:
 
 
 def absorb(tx: Tx) -> None:
-    """Two shards are merged, one attached as `other`. A walk that either has not finished begins anew."""
+    """Merges in the rows of the shard attached as `other`. A backfill that either has not finished restarts."""
     if has_version(tx, VERSION):
         tx.run(_COMBINE, (MigrationStage.DONE, MigrationStage.WALKING))
 

@@ -1,8 +1,8 @@
-"""MigrateRows: one batch of an online migration.
+"""Applies MigrateRows, which backfills one batch of an online migration.
 
 Invariants:
-* the rows of a batch and the cursor change in one entry, so a walk goes on after any crash where it stood;
-* a batch that fails changes nothing, and is refused alike on every replica: the group goes on serving.
+* one log entry changes both the rows and the cursor, so a backfill resumes at the same place after a crash;
+* a failed batch changes nothing and is refused identically on every replica, so the group keeps serving.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class _Batch:
 
 
 def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, at: At) -> Receipt:
-    """`migrations` are those of the active version. Raises the DwError the command earned."""
+    """Migrates one batch, or raises DwError. `migrations` are those of the active version."""
     migration, walk, row = _judge(tx, migrations, command)
     if row.is_done(backward=command.backward):
         return Receipt(index=at.index, stamp=at.stamp)
@@ -74,7 +74,7 @@ def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, 
 
 
 def due(migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool) -> list[Migration]:
-    """Returns those of the migrations that a group with this ledger has yet to walk, in the order of doing so."""
+    """Returns the migrations that a group with these rows must still backfill, in execution order."""
     unfinished = {row.number for row in rows if not row.is_done(backward=backward)}
     found = [one for one in migrations if one.number in unfinished and one.walk_of(backward=backward)]
     return found[::-1] if backward else found

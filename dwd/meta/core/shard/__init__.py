@@ -1,1 +1,1 @@
-"""Groups 1 and up: objects, blocks, uploads of one range of (bucket, key)."""
+"""The shards (groups 1 and up). Each stores the objects, blocks and uploads of one range of (bucket, key)."""

@@ -1,4 +1,4 @@
-"""SealBucket, UnsealBucket: the shard's part in deleting a bucket."""
+"""Applies SealBucket and UnsealBucket, the shard's steps in deleting a bucket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands and questions about blocks in depots, and about archived versions that have copies here for a while."""
+"""The commands and queries for blocks in remote tiers, and for temporary local copies of archived versions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class RestoreVersion:
     key: str
     bucket_epoch: int
     version: Moved
-    """Of the same key."""
+    """A version of the same key."""
     storage_class: str
     until_unix_ms: int
 
@@ -36,7 +36,7 @@ class Restored:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestoresAnswer:
-    """Those whose time came first, and when that of the next one comes; 0: there is none."""
+    """The copies that expired first, and when the next one expires (0 if there is none)."""
 
     restored: tuple[Restored, ...]
     next_unix_ms: int
@@ -44,7 +44,7 @@ class RestoresAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DueRestores(Query[RestoresAnswer]):
-    """Versions whose copies have had their time."""
+    """Asks for the versions whose temporary copies have expired."""
 
     before_unix_ms: int
     limit: int = 100

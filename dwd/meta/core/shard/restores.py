@@ -1,9 +1,9 @@
-"""Archived versions that have copies on this cluster for a while: from version 11 on.
+"""Tracks the temporary local copies of archived versions, from shard version 11 on.
 
     restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
 
-From that version on a shard also looks once at each block that was stored for a class (dwd.meta.core.shard.blocks): the
-class may have a depot, which no upload writes to itself.
+From that version on, a shard also checks once each block that was stored for a class (dwd.meta.core.shard.blocks).
+The class may use a remote tier, and uploads never write there directly.
 """
 
 from __future__ import annotations

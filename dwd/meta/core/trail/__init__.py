@@ -1,1 +1,1 @@
-"""The state machine of the group `audit`: its commands, its rows, and what it answers. `dwd.audit` uses it."""
+"""The audit log's state machine (the group `audit`): its commands, rows and queries. `dwd.audit` uses it."""

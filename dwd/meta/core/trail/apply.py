@@ -40,7 +40,7 @@ class _Span:
 
 
 def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies the command, or raises DwError before the first write."""
     chain, existed, more = _Chain(tx), False, False
     match command:
         case AppendActs():
@@ -59,7 +59,7 @@ def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
 
 
 class _Chain:
-    """The end of the trail during one command. `save` writes it."""
+    """The tail of the audit log during one command. `save` writes it."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx

@@ -1,8 +1,8 @@
-"""How records lie in the rows of the trail, and how they travel in an answer. Numbers are big-endian.
+"""The encoding of audit records in rows and in answers. Numbers are big-endian.
 
-acts of a chunk     u32 length | act, for each
-terms of a span     u32 CRC-32 of a text, for each text that the span's acts have in a field of `INDEXED`
-packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | act
+events of a chunk   u32 length | event, for each
+terms of a span     u32 CRC-32 of a text, for each text that the span's events have in a field of `INDEXED`
+packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | event
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def term_of(text: bytes) -> bytes:
 
 
 def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
-    """Returns the times of acts, and their terms in a fixed order. Raises ValueError for bytes that are no act."""
+    """Returns the events' times, and their terms in a fixed order. Raises ValueError for a malformed event."""
     times, texts = [], dict[bytes, None]()
     for act in acts:
         if len(act) < ACT_HEAD.size:

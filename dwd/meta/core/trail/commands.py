@@ -1,4 +1,4 @@
-"""Commands and questions of the group `audit`."""
+"""The commands and queries of the group `audit`. Wire names call the audit log "trail" and an event "act"."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ FOUNDED_KIND = "trail-group"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppendActs:
-    """Appends encoded acts. The batches of a stream come one at a time, with rising numbers. One that came before
-    changes nothing, and its receipt says `existed`. Refused: InvalidArgument audit.malformed.
+    """Appends encoded audit events. A stream sends one batch at a time, with increasing numbers. A repeated batch
+    changes nothing, and its receipt has `existed` set. Refused: InvalidArgument audit.malformed.
     """
 
     node: NodeId
@@ -101,7 +101,7 @@ class SelectRecords(StaleQuery[Selection]):
     since_ms: int = 0
     until_ms: int = 0
     texts: tuple[str, ...] = ()
-    """What an act's texts must be, in the order of `TEXT_FIELDS`. An empty one matches all."""
+    """The required values of an event's `TEXT_FIELDS`, in that order. An empty value matches all."""
     target_prefix: str = ""
     newest_first: bool = False
     digest_only: bool = False

@@ -1,8 +1,8 @@
-"""Answers questions about the trail.
+"""Answers queries about the audit log.
 
 Invariants:
-* a record is returned only after its whole chunk was hashed, and led to the hash that the next row names;
-* where a selection ends depends on the question and the records alone, so replicas can be compared by their answers.
+* a record is returned only after the hash of its whole chunk has matched the hash in the next row;
+* the end of a selection depends only on the query and the records, so the answers of replicas can be compared.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ ORDER BY first {order} LIMIT ?
 
 
 def answer(reader: Reader, query: Query[Any]) -> Any:
-    """Raises what the question names."""
+    """Answers the query, or raises one of the errors that it documents."""
     match query:
         case GetTrailHead():
             return _head(reader)
@@ -178,7 +178,7 @@ class _Selector:
 
 
 def _checked(reader: Reader, trail: TrailRow, chunk: Row) -> tuple[list[bytes], list[bytes]]:
-    """Returns a chunk's acts, and the hashes of the record before it and of its own. Raises Corrupt."""
+    """Returns a chunk's events, and the hashes of the preceding record and of its own records. Raises Corrupt."""
     first, stamp, node, digest, joined = chunk
     if min(first, stamp, node) < 0:
         raise _broken(first)

@@ -1,4 +1,4 @@
-"""Reads the rows that commands and questions of the trail both need."""
+"""Reads the audit log rows that both commands and queries need."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.raft.core.types import MemberRole
 
 @dataclass(slots=True)
 class TrailRow:
-    """The columns of the table `trail`. The defaults are those of an empty trail."""
+    """The columns of the table `trail`. The defaults describe an empty audit log."""
 
     first: int = 1
     last: int = 0

@@ -16,7 +16,7 @@ from dwd.meta.core.tx import At
 
 
 def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | None) -> Receipt:
-    """Carries out RecordEvent. Raises the DwError the command earned, before its first write."""
+    """Applies RecordEvent, or raises DwError before the first write."""
     table.check(command)
     if fence is not None and not command.key:
         command = replace(command, key="\n".join((subjects.job(fence.job), command.kind, *command.about)))

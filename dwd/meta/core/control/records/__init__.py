@@ -1,1 +1,1 @@
-"""Records: small named values that control keeps for others, without knowing what they mean."""
+"""Records: small named values that the control group stores for other packages without interpreting them."""

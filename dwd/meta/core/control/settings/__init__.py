@@ -1,1 +1,1 @@
-"""Changes of the settings that operators make, and their history."""
+"""Stores operators' changes to cluster settings, with their history."""

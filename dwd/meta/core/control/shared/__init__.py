@@ -1,1 +1,1 @@
-"""What control keeps for a federation: its charter, and the users, keys and buckets that all regions share."""
+"""The control group's multi-region state: the federation config, and the replicated users, keys and buckets."""

@@ -37,7 +37,7 @@ ADMIN = "admin"
 PROTECTIONS = "protections/"
 """Begins the names of the accounts that `dwd.meta.core.control.protections.regions` describes."""
 DOCUMENT_ENCODING = "latin-1"
-"""Makes any bytes a text, and back."""
+"""Converts arbitrary bytes to text and back."""
 PAGE_ACCOUNTS, PAGE_BYTES = 100, 256 * KIB
 _SELECT = "SELECT kind, name, identity, notes, changed FROM accounts"
 
@@ -54,7 +54,7 @@ def find(reader: Reader, kind: AccountKind, name: str, identity: int = 0) -> Acc
 
 
 def identity_of(reader: Reader, bucket: str) -> int:
-    """Returns what all regions know this region's bucket of that name by; 0 where it has none."""
+    """Returns the federation-wide identity of the local bucket with that name, or 0 if it has none."""
     statement = "SELECT identity FROM bucket_identities WHERE name = ?"
     row = reader.row(statement, (bucket,)) if schema.are_kept(reader) else None
     return 0 if row is None else int(row[0])

@@ -1,4 +1,4 @@
-"""Every command and question about a federation to the function that deals with it."""
+"""Dispatches each federation command and query to its handler."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.meta.core.tx import At, Reader
 
 
 def apply(control: Control, command: commands.FederationCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies the command, or raises DwError before the first write."""
     match command:
         case commands.LearnCharter():
             if charter.learn(control, command) and not command.witness:

@@ -1,6 +1,6 @@
-"""The charter of the federation, and this region's part in deciding the next: control is an acceptor of Paxos.
+"""Stores the federation config, and this region's votes on the next one. The control group is a Paxos acceptor.
 
-Commands keep a charter as bytes and do not read it. `dwd.federation.council` proposes.
+Commands treat the config ("charter" on the wire) as opaque bytes. `dwd.federation.council` is the proposer.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.meta.core.tx import Reader
 
 
 def learn(control: Control, command: LearnCharter) -> bool:
-    """Carries out LearnCharter. Returns whether the charter is this cluster's first."""
+    """Applies LearnCharter. Returns whether this is the cluster's first federation config."""
     check_blob(command.charter)
     row = control.tx.row("SELECT federation, own, revision FROM charter")
     if command.replaces:
@@ -54,13 +54,13 @@ def charter_row(reader: Reader) -> CharterRow:
 
 
 def outlook(reader: Reader) -> bytes:
-    """Returns what KeepOutlook kept last."""
+    """Returns the health of the regions, as KeepOutlook last stored it."""
     row = reader.row("SELECT outlook FROM outlook") if schema.are_kept(reader) else None
     return b"" if row is None else bytes(row[0])
 
 
 def federation_of(row: CharterRow) -> Federation | None:
-    """Returns None for a cluster that is no region."""
+    """Returns None if the cluster is not part of a federation."""
     if not row.revision:
         return None
     charter = decode_charter(row.charter)
@@ -68,7 +68,7 @@ def federation_of(row: CharterRow) -> Federation | None:
 
 
 def encode_charter(charter: Charter) -> bytes:
-    """Returns the charter as JSON."""
+    """Returns the federation config as JSON."""
     return _codec().dump_json(charter)
 
 

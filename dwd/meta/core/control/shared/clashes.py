@@ -1,7 +1,7 @@
-"""MergeBuckets: two buckets that regions made under one name become one.
+"""Applies MergeBuckets, which joins two buckets that different regions created under the same name.
 
-The account of one of them ends with a note of the other's identity. Each region that has it then calls its bucket by
-that identity, and its shards offer all objects anew. No row of an object changes.
+One bucket's account is closed with a note of the other's identity. Each region that has that bucket then switches to
+the other identity, and its shards offer all objects again. No object row changes.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _VERSIONING, _OBJECT_LOCK = DOCUMENT + VERSIONING, DOCUMENT + OBJECT_LOCK
 
 
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
-    """Raises what the command names, before its first write."""
+    """Applies MergeBuckets, or raises one of its errors before the first write."""
     tx, name = control.tx, command.name
     ending, staying = (accounts.find(tx, AccountKind.BUCKET, name, one) for one in (command.identity, command.into))
     if ending == staying or not (ending.notes.values(OWNER) and staying.notes.values(OWNER)):

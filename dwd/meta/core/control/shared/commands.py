@@ -1,4 +1,4 @@
-"""Commands and questions of control about a federation. Each command may be sent twice."""
+"""The control group's federation commands and queries. Each command is safe to send twice."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ MERGE_BUCKETS_VERSION = 19
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LearnCharter:
-    """Keeps a charter that was decided, unless a later one is here. With the first one, the users, keys and buckets of
-    a region that is no witness get accounts. Refused: Conflict federation.other.
+    """Stores a decided federation config, unless a later one is stored. The first one creates accounts for the users,
+    keys and buckets, except in a witness region. Refused: Conflict federation.other.
     """
 
     federation: str
@@ -40,7 +40,7 @@ class VoteOnCharter:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CharterRow:
-    """The charter as this region knows it, and its votes on the next one. All is empty outside of a federation."""
+    """This region's federation config and its votes on the next one. All fields are empty outside a federation."""
 
     own: int = 0
     revision: int = 0
@@ -52,7 +52,7 @@ class CharterRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetCharter(Query[CharterRow]):
-    """Asks for the charter."""
+    """Asks for the federation config."""
 
 
 class AccountKind(IntEnum):
@@ -136,7 +136,7 @@ class AccountsSummary:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SumAccounts(Query[AccountsSummary]):
-    """Asks how the accounts stand."""
+    """Asks for a summary of the accounts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,7 +1,7 @@
-"""MergeAccount: the notes of two regions are merged, and the rows made to say the same.
+"""Applies MergeAccount: merges the notes of two regions, and updates the rows to match.
 
-Accounts may come in any order. A key that comes before its user is disabled until then. The owner of a bucket who has
-not come, or was deleted elsewhere, is a disabled user. Deleting a bucket takes its shards: `dwd.accounts` does that.
+Accounts may arrive in any order. A key is disabled until its user arrives. A bucket owner who has not arrived, or was
+deleted elsewhere, is a disabled user. Deleting a bucket involves its shards, so `dwd.accounts` does that.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _ANY_DOCUMENT = re.compile(r"[\x00-\xff]+")
 
 
 def merge_account(control: Control, command: MergeAccount, at: At) -> None:
-    """Raises what the command names, before its first write."""
+    """Applies MergeAccount, or raises one of its errors before the first write."""
     theirs = command.account
     old = accounts.find(control.tx, theirs.kind, theirs.name, theirs.identity)
     new = replace(old, notes=merge_notes(old.notes, theirs.notes))
@@ -90,7 +90,7 @@ def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
 
 
 def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
-    """A key belongs to one birth of its user: whoever gets the name later does not get the key."""
+    """A key belongs to one incarnation of its user. A later user with the same name does not get it."""
     tx = control.tx
     control.touched.add(Part.USERS)
     birth, _, name = (key.notes.values(USER) or ("0 ",))[-1].partition(" ")

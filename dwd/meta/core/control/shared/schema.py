@@ -1,4 +1,4 @@
-"""The tables of a federation: from version 12 of control on."""
+"""The federation tables. The control group has them from version 12 on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What this region does to users, keys and buckets goes into their accounts, in the transaction that does it."""
+"""Records local changes to users, keys and buckets in their accounts, in the same transaction."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Changes = dict[str, str | None]
 
 
 def begin(control: Control, own: RegionId, at: At) -> None:
-    """Gives accounts to all that the cluster has when it becomes a region."""
+    """Creates accounts for the existing users, keys and buckets when the cluster becomes a region."""
     control.tx.run("INSERT INTO account_sums VALUES (1, ?, 0, x'')", (own,))
     for statement, created in (
         ("SELECT name FROM users ORDER BY 1", _user_created),
@@ -35,7 +35,7 @@ def begin(control: Control, own: RegionId, at: At) -> None:
 
 
 def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
-    """Returns what a command is about to do besides. A user takes all keys of that name along, even a namesake's."""
+    """Returns a command's side effects. Deleting a user deletes all keys under that name, even a namesake's."""
     if not isinstance(command, commands.DeleteUser) or not accounts.are_shared(control.tx):
         return []
     keys = control.tx.rows("SELECT access_key FROM access_keys WHERE user = ? ORDER BY 1", (command.name,))

@@ -1,1 +1,1 @@
-"""Tallies: how much was counted for each SLO, and how much of it was bad."""
+"""SLO counters: the total count and the bad count of each SLO over time."""

@@ -1,4 +1,4 @@
-"""The command that adds to tallies, and the questions about them. All times are Unix seconds."""
+"""The command and queries for SLO counters ("tallies" on the wire). All times are Unix seconds."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ QUARTER = 900
 
 
 class Dimension(IntEnum):
-    """What bad counts are told apart by."""
+    """An attribute by which bad counts are grouped."""
 
     NODE = 0
     BUCKET = 1

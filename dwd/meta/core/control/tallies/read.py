@@ -1,4 +1,4 @@
-"""Answers the questions about tallies. A control that keeps none yet answers as if nothing was counted."""
+"""Answers queries about SLO counters. Before their tables exist, it answers as if nothing was counted."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps tallies: from version 16 of control on.
+"""Stores the SLO counters, from version 16 of the control group on.
 
     tallies        series, width, start, excluded | total, bad, seen, hit, first, first_bad, last_bad
     tally_causes   series, start, dimension, name | bad
@@ -6,7 +6,7 @@
 
 Invariants:
 * a batch is added once, and batches of different streams give the same sums in any order;
-* the quarters are bounded by their number and not by their age, so a clock that jumps ahead deletes none.
+* quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies AddTallies, or raises DwError before the first write."""
     _check(command)
     known = tx.row("SELECT sequence FROM tally_streams WHERE stream = ?", (command.stream,))
     if known is not None and known[0] >= command.sequence:

@@ -1,1 +1,1 @@
-"""What backups need of a shard: all versions in order, and the changes that a hold keeps."""
+"""Serves backups with an ordered scan of all versions, and with a changelog that holds retain."""

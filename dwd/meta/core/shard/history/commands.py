@@ -1,6 +1,6 @@
-"""Commands and questions about holds and their history.
+"""The commands and queries for the changelog ("history" on the wire), and for the holds that retain it.
 
-Stamps rise with every entry of a shard's log. So the stamp of any receipt is a watermark: no later command of that
+Stamps increase with every entry of a shard's log. So the stamp of any receipt is a watermark: no later command of that
 shard gets a stamp at or below it.
 """
 
@@ -31,7 +31,7 @@ class SetHold:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrimHistory:
-    """Forgets the changes up to and with a stamp. Receipt.more asks for the command again."""
+    """Deletes the changes up to and including a stamp. If Receipt.more is set, send the command again."""
 
     hold: str
     through: Stamp
@@ -39,7 +39,7 @@ class TrimHistory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReleaseHold:
-    """Breaks a hold and removes it with its history. Receipt.more asks for the command again."""
+    """Breaks a hold and deletes it with its changelog. If Receipt.more is set, send the command again."""
 
     hold: str
 

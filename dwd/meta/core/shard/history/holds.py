@@ -16,11 +16,11 @@ from dwd.meta.core.tx import At
 HOLDS_MAX = 64
 HELD_BYTES_MAX = 1 << 60
 TRIM_ROWS = 1_000
-"""One command removes about so many rows of the history and references to blocks together."""
+"""Roughly how many changelog rows and block references one command removes in total."""
 
 
 def apply(shard: Shard, command: HistoryCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies the command, or raises DwError before the first write."""
     more = False
     match command:
         case SetHold():

@@ -1,11 +1,11 @@
-"""Writes the history: what each command left of the versions that it touched.
+"""Writes the changelog: an image of each version that a command changed.
 
-An image only points at the bytes of its version. When the version goes, the history inherits its reference in a row of
-its own, which is trimmed after every image that points there. So a put costs one small row, and copies no bytes.
+An image only points to its version's data. When the version is deleted, the changelog inherits the reference in a
+separate row, which is trimmed after all images that use it. So a put costs one small row, and copies no data.
 
 Invariants:
-* whoever changes a row of `objects`, `versions` or `displaced` calls `touch`;
-* a hold breaks at the end of the command that takes it past its bound, whatever the batch; no write fails for it.
+* all code that changes a row of `objects`, `versions` or `displaced` calls `touch`;
+* a hold breaks at the end of the command that exceeds its limit, regardless of batching; this never fails a write.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.meta.core.shard.history import schema
 from dwd.meta.core.tx import At, Row, Tx
 
 ROW_BYTES = 256
-"""What a row weighs besides its key and headers."""
+"""The size charged for a row, besides its key and headers."""
 _KEY = "bucket = ?1 AND key = ?2"
 _NULL = (
     f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"
@@ -43,7 +43,7 @@ class _Hold:
 
 
 class Recorder:
-    """Knows the holds of one shard that are not broken. Their weights are written once a batch."""
+    """Tracks the unbroken holds of one shard. Their sizes are written once per batch."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -81,7 +81,7 @@ class Recorder:
                 self.forget()
 
     def flush(self) -> None:
-        """Writes the weights."""
+        """Writes the sizes of the holds."""
         for hold in self._holds or ():
             if hold.added_bytes:
                 statement = "UPDATE holds SET bytes_held = bytes_held + ? WHERE hold = ?"
@@ -89,7 +89,7 @@ class Recorder:
                 hold.added_bytes = 0
 
     def forget(self) -> None:
-        """Writes the weights, and reads the holds anew when they are needed next."""
+        """Writes the sizes of the holds, and reloads the holds on their next use."""
         self.flush()
         self._holds = None
 

@@ -1,4 +1,4 @@
-"""The tables of holds and their history: from version 13 of a shard on."""
+"""The tables of the changelog and its holds. A shard has them from version 13 on."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Holds back the events of a strong bucket until a decree says whether they happened, and in which order.
+"""Delays the events of a strong bucket until Paxos decides whether their writes happened, and in which order.
 
-A region may never show its own write, because it hears of a later one first. So the event comes from the verdict on
-the draft. A write that replication brings meanwhile waits too, because the draft may have come before it.
+A region may learn of a later write first, and never show its own. So the event is emitted when the draft is decided.
+A replicated write that arrives meanwhile waits too, because the draft may be ordered before it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def hold_draft(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectCh
 
 
 def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
-    """Holds back the event that replication has just added, if a draft of its key waits for a verdict."""
+    """Delays the event that replication has just added, if its key has an undecided draft."""
     if shard.outbox.changes and bucket in shard.named_by_pacts() and _has_drafts(shard, bucket, key):
         *_, change = shard.outbox.changes.pop()
         shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 1", (bucket, key))

@@ -1,1 +1,1 @@
-"""Versions from a backup take their places among those that clients write meanwhile."""
+"""Restores versions from a backup while clients keep writing."""

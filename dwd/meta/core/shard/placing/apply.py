@@ -44,7 +44,7 @@ from dwd.meta.core.tx import At
 
 
 def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
-    """Raises the DwError the command earned, before its first write."""
+    """Applies the command, or raises DwError before the first write."""
     match command:
         case OpenVigil():
             shard.trackers.open(command.job, command.bucket, command.prefix, at.index)
@@ -157,7 +157,7 @@ def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_i
 
 
 def _arriving(command: PlaceVersions, one: VersionPlacement) -> MergeRemote:
-    """Describes the bytes as `arrival` wants them: they come in as those from another region do."""
+    """Describes the data for `inbound`, which receives it like data from another region."""
     return MergeRemote(
         bucket=command.bucket,
         key=one.slot.key,

@@ -1,4 +1,4 @@
-"""The commands and the question of a restore. All but CloseVigil and InspectVersions need the job's tracker."""
+"""The commands and the query of a restore. All but CloseVigil and InspectVersions need the job's change tracker."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLACEMENTS_MAX = 256
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenVigil:
-    """Notes from now on which versions others change under a prefix of a bucket, or in all buckets. Repeatable."""
+    """Starts to track the versions that others change under a bucket's prefix, or in all buckets. Idempotent."""
 
     job: JobId
     bucket: str

@@ -1,4 +1,4 @@
-"""Tells a restore what a shard has where its versions belong."""
+"""Reports what a shard currently stores in the slots that a restore will write."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from dwd.meta.core.tx import Reader, has_version
 
 BLOCKS_MAX = 16
 ROW_BYTES = 128
-"""About what a part or a block weighs in an answer, besides its key."""
+"""The approximate size of a part or a block in an answer, without its key."""
 
 
 def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:

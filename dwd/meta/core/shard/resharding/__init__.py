@@ -1,1 +1,1 @@
-"""What a shard does when it is split or merged (docs/design/splits.md)."""
+"""The state machine's part in splitting and merging shards (docs/design/splits.md)."""

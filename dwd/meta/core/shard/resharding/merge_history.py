@@ -1,8 +1,8 @@
-"""Carries the holds of backups and their history from two shards into their child.
+"""Merges the changelogs and backup holds of two shards into their child.
 
-The left parent is `main`, the right one `other`. Rows that own bytes all stay, because each counts as a reference.
-A hold gets the bounds of both parents together, because it gets both backlogs.
-Hazard: a hold goes on behind the later `since`. So it must never be trimmed in one shard beyond what is saved of all.
+The left parent is `main`, the right one `other`. All rows that own data are kept, because each counts as a reference.
+A hold gets the sum of both parents' limits, because it gets both backlogs.
+Hazard: a hold continues from the later `since`. So no shard may trim it beyond what has been backed up of all shards.
 """
 
 from __future__ import annotations

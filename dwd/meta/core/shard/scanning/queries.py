@@ -1,4 +1,4 @@
-"""The question for a page of columns, and its answer. Daemons of earlier releases refuse it as unknown."""
+"""The query for a page of columns, and its answer. Daemons of earlier releases refuse it as unknown."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class ObjectFact(IntEnum):
     SEALING = 14
     """The first two bytes of the row's sealing, in hex and in brackets."""
     HEADERS = 15
-    """As they are kept."""
+    """The headers in their stored form."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""What a shard keeps of buckets that other regions hold too.
+"""A shard's state for buckets that are replicated between regions. Commands call such a bucket "shared".
 
-Writes of this region enter by `tracking`, those of others by `merge`. Both end in `entries`, and leave by `feed`.
+Writes enter through `local_writes`, or from other regions through `merge`. They go to `entries`, and leave by `feed`.
 """

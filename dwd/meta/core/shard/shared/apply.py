@@ -1,4 +1,4 @@
-"""Every command about shared buckets to the function that carries it out."""
+"""Dispatches each replication command to its handler."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.meta.core.tx import At
 
 
 def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # noqa: C901, PLR0911, PLR0912 - a table
-    """Raises the DwError the command earned, before its first write."""
+    """Applies the command, or raises DwError before the first write."""
     match command:
         case commands.SetWriteGate():
             pacts.follow(shard, command)

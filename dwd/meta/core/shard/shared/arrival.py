@@ -1,7 +1,7 @@
-"""The bytes of a version on their way in from another region.
+"""Receives the data of a version from another region.
 
-Large ones are staged block by block, in lists whose ids follow from the version. So any node of any region can go on
-where another stopped, and what never arrives is collected like every abandoned list.
+Large versions are staged block by block, in lists whose ids derive from the version. Any node of any region can
+therefore resume a transfer. An unfinished transfer is collected like any other abandoned list.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
 from dwd.meta.core.tx import At, Reader
 
 LEASE_RENEWAL_MS = 3_600_000
-"""Lists of earlier parts are touched this often, or a long transfer would lose its beginning."""
+"""The leases of earlier parts are renewed this often, so that a long transfer does not lose them."""
 
 
 def content_needed() -> Busy:
@@ -90,7 +90,7 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
 
 
 def take(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
-    """Makes the bytes the version's own, after `check` has passed."""
+    """Attaches the data to the version. `check` must have passed."""
     if command.block is not None:
         blocks.add(shard, (command.block,), command.bucket, command.key.encode(), command.storage_class)
     return objects.NewObject(

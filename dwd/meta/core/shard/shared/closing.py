@@ -1,9 +1,9 @@
-"""CloseConflict: a record ends, and what is kept of it becomes a write of this region.
+"""Applies CloseConflict: closes a conflict record, and stores the chosen result as a local write.
 
 Invariants:
-* the record gives its bytes up in the transaction that writes their replacement, so a crash leaves both or neither;
-* the loser's bytes are never opened here, so that objects under customers' keys can be taken too;
-* a winner that a strategy puts aside for the loser becomes a record in turn.
+* one transaction releases the record's data and writes its replacement, so after a crash both or neither happened;
+* the conflicting version is never decrypted here, so objects under customer-provided keys can be chosen too;
+* a winner that a strategy replaces with the conflicting version becomes a conflict record itself.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def no_such_conflict(bucket: str) -> NotFound:
 
 
 def changed() -> Conflict:
-    """Returns the error for a decision about something that the key holds no more."""
+    """Returns the error for a decision about a version that the key no longer has."""
     return Conflict(
         "geo.conflict_changed",
         "the object was changed after the conflict was looked at",
@@ -48,7 +48,7 @@ def changed() -> Conflict:
 
 
 def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
-    """Raises what the command names, before its first write."""
+    """Applies CloseConflict, or raises one of its errors before the first write."""
     bucket, key = command.bucket, command.key.encode()
     shard.admit(bucket, key + command.suffix.encode(), command.bucket_epoch)
     slot = Slot(key=command.key, name=displaced_name(command.dot))
@@ -87,7 +87,7 @@ def _check(command: CloseConflict, record: ConflictRecord) -> None:
 
 
 def _earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
-    """Finds the loser under its new key. Another region may have been lost between sending that and the tombstone."""
+    """Finds the conflicting version under its new key. Its sender may have failed before sending the tombstone."""
     if not (command.automatic and command.suffix and has_version(tx, REPLACEMENTS_VERSION)):
         return None
     entry = entries.find(tx, command.bucket, Slot(key=command.key + command.suffix, name=NULL_VERSION))

@@ -1,5 +1,5 @@
-"""Commands about shared buckets. Each may be sent twice. All but the first two are refused with Unavailable
-geo.not_shared until the bucket is shared.
+"""The commands for replicated buckets. Each is safe to send twice. All but the first two fail with Unavailable
+geo.not_shared until ShareBucket has been applied.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ DROP_COPIES_VERSION = 19
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetWriteGate:
-    """Has the shard refuse all writes of this region with the words `refusal`; empty: take them again. It does nothing
-    where the shard follows a later revision of the charter.
+    """Makes the shard refuse this region's writes with the message `refusal`, or accept them if that is empty. It has
+    no effect if the shard follows a later revision of the federation config.
     """
 
     revision: int
     refusal: str
     pacts: tuple[Pact, ...] = ()
-    """Their buckets take drafts only."""
+    """The configs of strong buckets. These buckets accept only drafts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareBucket:
-    """Writes of the bucket get entries from now on, and exactly `peers` follow them. Refused: Conflict
-    geo.other_bucket while one of the same name is not forgotten.
+    """Starts to record the bucket's writes, and to replicate them to exactly `peers`. Refused: Conflict
+    geo.other_bucket until an earlier bucket of that name has been removed by ForgetBucket.
     """
 
     bucket: str
@@ -55,7 +55,7 @@ class ShareBucket:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForgetBucket:
-    """Takes some entries and conflict records of a deleted bucket away. Receipt.more."""
+    """Deletes a batch of a deleted bucket's entries and conflict records. Receipt.more is set if others remain."""
 
     bucket: str
     created: Stamp
@@ -63,7 +63,7 @@ class ForgetBucket:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AdoptVersions:
-    """Gives entries to the next versions from before the bucket was shared. Receipt.more."""
+    """Creates entries for a batch of versions that predate replication. Receipt.more is set if others remain."""
 
     bucket: str
 
@@ -83,7 +83,7 @@ class Copy:
     slot: Slot
     changed: Stamp
     withdrawn: bool = False
-    """It goes even if it is owed, unless it is locked. The tombstone in its place loses against every write."""
+    """Drops it even if a region lacks it, unless it is locked. Its tombstone loses against every write."""
     lost_to: Stamp = NO_DOT
     """With this, a withdrawn object becomes a conflict record."""
 
@@ -109,7 +109,7 @@ class AdvanceFeed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettleDebts:
-    """The region has got what is `paid`, and lacks what is `owed`."""
+    """Updates a region's retry queue: the region has received `paid`, and still lacks `owed`."""
 
     bucket: str
     region: RegionId

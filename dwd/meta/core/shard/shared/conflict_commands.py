@@ -1,4 +1,4 @@
-"""Conflict records as values, the questions about them, and the command that closes one."""
+"""Conflict records, the queries for them, and the command that closes one."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
 """From this version on, a region keeps each side of a conflict until it has what a decision made of that side."""
 KEEP_EDITS_VERSION = 19
-"""From this version on, edits of tags and access survive a concurrent ruling."""
+"""From this version on, edits of tags and access survive a concurrent resolution write."""
 
 
 class Keep(IntEnum):
-    """What is left of a conflict."""
+    """Selects what is kept when a conflict is resolved."""
 
     CURRENT = 0
     LOSER = 1
@@ -33,7 +33,7 @@ class Keep(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConflictRecord:
-    """A write that lost, beside what its key holds now. `current_row` is None where the key has no version."""
+    """A conflicting version and its key's current version. `current_row` is None if the key has no version."""
 
     loser: Register
     loser_row: ObjectRow
@@ -46,9 +46,9 @@ class ConflictRecord:
     is_overtaken: bool
     """A client wrote or deleted the key after it had seen a side of the conflict."""
     is_current_overtaken: bool
-    """The current side is a loser that a ruling restored, and a client had written over it."""
+    """The current side is a conflicting version that a resolution restored after a client overwrote it."""
     is_loser_deleted: bool = False
-    """A client deleted the key in a region that had held the loser. It is set from LOSER_DELETED_VERSION on."""
+    """A client deleted the key in a region that had the conflicting version. Set from LOSER_DELETED_VERSION on."""
 
     @property
     def key(self) -> str:
@@ -67,7 +67,7 @@ class ConflictRecord:
 
     @property
     def has_later_version(self) -> bool:
-        """Whether a named version lies on top of the slot that was fought over."""
+        """Whether the key has a named version that is newer than the slot in conflict."""
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
 
@@ -116,7 +116,7 @@ class CloseConflict:
     automatic: bool = False
     """A strategy decided. What replaces the current side is then a ruling (`dwd.crdt.rulings`)."""
     suffix: str = ""
-    """With Keep.BOTH, the loser's new key ends in this. That key must belong to this shard."""
+    """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
     merged: MergedObject | None = None
     inline: bytes | None = field(default=None, repr=False)
     sealing: bytes = field(default=b"", repr=False)

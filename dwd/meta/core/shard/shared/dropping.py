@@ -1,4 +1,4 @@
-"""DropCopies: versions go from this region, and from no other."""
+"""Applies DropCopies, which removes versions from this region only."""
 
 from __future__ import annotations
 

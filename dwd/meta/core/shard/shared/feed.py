@@ -1,8 +1,8 @@
-"""What each region has acknowledged of a bucket: a cursor, and debts for what the cursor passed over.
+"""Tracks what each region has acknowledged of a bucket: a cursor, and a retry queue (`Debt`) of skipped entries.
 
 Invariants:
-* a region has every entry up to its cursor, unless a debt names it. Cursor and debts change in one command;
-* a debt has an entry;
+* a region has every entry up to its cursor, except those in its retry queue. One command changes both;
+* every item in the retry queue has an entry;
 * a tombstone is collected only once every region has acknowledged it (causal stability), never by its age alone.
 """
 
@@ -43,7 +43,7 @@ def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
 
 
 def settle(tx: Tx, command: SettleDebts, at: At) -> Receipt:
-    """Carries out SettleDebts. A debt stays where a later change of its slot is owed by now."""
+    """Applies SettleDebts. An item stays in the retry queue if a later change of its slot is now pending."""
     bucket, region = command.bucket, command.region
     if _cursor(tx, bucket, region) is not None:
         for debt in command.paid:

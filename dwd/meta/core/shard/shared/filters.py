@@ -1,7 +1,7 @@
-"""Regions that hold a part of a bucket: which versions their rules choose, and which they get all the same.
+"""Selects the versions for regions that replicate only part of a bucket.
 
-Invariant: a region that holds a version gets every later version of that key, whatever the rules say. So no copy stays
-behind when a tag is taken off or a rule is narrowed. Tombstones go to all regions.
+Invariant: a region that has a version gets every later version of that key, regardless of the rules. So no stale copy
+remains when a tag is removed or a rule is narrowed. Tombstones go to all regions.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""What is left of writes and deletions that lost: conflict records and traces (`dwd.crdt.rulings`).
+"""Stores the writes and deletions that lost a conflict, as conflict records and traces (`dwd.crdt.rulings`).
 
-Both stand in the slot `displaced_name(dot)`. A trace is a tombstone from the start. A closed record is a tombstone
-with a dot of its own, which still tells what the record's writer had seen.
+Both use the slot `displaced_name(dot)`. A trace is a tombstone from the start. A closed record is a tombstone
+with its own dot, and still shows what the record's writer had seen.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.meta.core.shard.versions import Version
 from dwd.meta.core.tx import At, Reader, has_version
 
 SUCCESSORS_MAX = 64
-"""So many of a key's next losers are asked whether they had seen a write."""
+"""How many of a key's later conflicting versions are checked for having seen a write."""
 _LATER = (
     f"SELECT {entries.COLUMNS} FROM entries"
     " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"
@@ -45,7 +45,7 @@ def give_way(
 
 
 def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
-    """Returns the name under which the loser's bytes are to be kept; 0 where its record has come here already."""
+    """Returns the name under which to store the conflicting version, or 0 if its record has already arrived."""
     slot, held = Slot(key=key, name=displaced_name(loser.dot)), found.content
     if entries.find(shard.tx, bucket, slot) is not None:
         return 0
@@ -59,7 +59,7 @@ def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> 
 
 
 def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
-    """Returns whether a client's deletion had seen the loser, whether it won, lost or was written over."""
+    """Returns whether a client's deletion saw the conflicting version, even if it lost or was overwritten."""
     origin = rulings.origin_of(loser)
     if (
         winner is not None
@@ -72,7 +72,7 @@ def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: R
 
 
 def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
-    """Takes away a ruling that has restored what a client deleted. Its bytes become a record again."""
+    """Undoes a resolution write that restored what a client deleted. Its data becomes a conflict record again."""
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)
     if old is None or not rulings.restores(old.register):

@@ -1,10 +1,10 @@
-"""MergeRemote: what another region holds in a slot meets what holds here.
+"""Applies MergeRemote, which merges another region's state of a slot with the local state.
 
 Invariants:
-* the result depends on the two registers alone, so merges may come twice and in any order;
-* bytes that lose against a write which had not seen them become a conflict record. That is a slot too, and travels to
+* the result depends only on the two registers, so merges may be repeated and reordered;
+* data that loses against a concurrent write becomes a conflict record. The record has its own slot, and replicates to
   all regions like any other;
-* a lock gives way only to a write that had seen it.
+* only a write that has seen a lock can override it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dwd.meta.core.tx import At, has_version
 
 
 def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
-    """Raises what the command names, before its first write."""
+    """Applies MergeRemote, or raises one of its errors before the first write."""
     bucket, slot, there = command.bucket, Slot(key=command.key, name=command.slot), command.register
     horizon = _admit(shard, command, at)
     old, found = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)

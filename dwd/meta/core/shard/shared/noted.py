@@ -1,12 +1,12 @@
-"""Tags, access and lock of a version as notes (`dwd.crdt.notes`), and what holds where edits were concurrent.
+"""Represents a version's tags, access and lock as notes (`dwd.crdt.notes`). Concurrent edits resolve as follows.
 
     tag:NAME    the latest value
     access      the latest value
-    retention   "MODE UNTIL": the one that ends last is shown; compliance binds until its own end all the same
-    compliance  "2 UNTIL": such a compliance, once the governance above it was edited
-    hold        on, while any edit that set it is left
+    retention   "MODE UNTIL": the one that ends last is shown; a compliance retention still applies until it ends
+    compliance  "2 UNTIL": such a compliance retention, after the longer governance retention was edited
+    hold        on, while any edit that set it remains
 
-A version's storage class is no note: each region moves its own copy by the bucket's lifecycle rules.
+The storage class is not a note: each region moves its own copy according to the bucket's lifecycle rules.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _RETENTION = re.compile(r"[12] [1-9][0-9]{0,17}")
 
 
 def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
-    """Returns the notes that say the same."""
+    """Converts headers and a lock to notes."""
     more = split_headers(headers).more
     values = {TAG + name: value for name, value in more.get("tags", {}).items()}
     if ACCESS in more:
@@ -71,7 +71,7 @@ def check_lock(lock: Lock) -> None:
 
 
 def check(headers: bytes, notes: Notes) -> None:
-    """Raises InvalidArgument for what another region sent and the functions here could not read."""
+    """Raises InvalidArgument if another region sent headers or notes that this module cannot parse."""
     try:
         values = values_of(headers, Lock())
         join_headers(split_headers(headers))

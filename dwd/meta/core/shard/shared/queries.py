@@ -1,4 +1,4 @@
-"""Questions about shared buckets. Each goes to a shard by its group, whose version must have the tables."""
+"""The queries about replicated buckets. Each is addressed to a shard's group, whose version must have the tables."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class FeedPage(Query[FeedAnswer]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DebtsAnswer:
-    """Each debt has its entry, as it is now, at the same place."""
+    """Items of the retry queue, each with its current entry at the same index."""
 
     debts: tuple[Debt, ...]
     entries: tuple[SharedEntry, ...]
@@ -58,7 +58,7 @@ class DebtsAnswer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DueDebts(Query[DebtsAnswer]):
-    """Asks for the debts to a region that have been due longest."""
+    """Asks for the items of a region's retry queue that have been due longest."""
 
     bucket: str
     region: RegionId

@@ -1,4 +1,4 @@
-"""Answers about shared buckets."""
+"""Answers queries about replicated buckets."""
 
 from __future__ import annotations
 

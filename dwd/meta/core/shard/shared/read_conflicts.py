@@ -1,4 +1,4 @@
-"""Answers about conflict records."""
+"""Answers queries about conflict records."""
 
 from __future__ import annotations
 

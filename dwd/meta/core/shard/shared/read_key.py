@@ -1,4 +1,4 @@
-"""Answers about one key of a shared bucket."""
+"""Answers queries about one key of a replicated bucket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rows of shared buckets as values."""
+"""The row types of replicated buckets."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Slot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SharedEntry:
-    """What holds in a slot, and where that stands in the feed."""
+    """The current state of a slot, and its position in the feed."""
 
     slot: Slot
     register: Register
@@ -75,7 +75,7 @@ class Parcel:
 
     @property
     def weight(self) -> int:
-        """The bytes of all that may be long in it."""
+        """The total size of its variable-length fields, in bytes."""
         notes = sum(len(note.name.encode()) + len(note.value.encode()) for note in self.entry.register.notes.kept)
         headers = 0 if self.content is None else len(self.content.headers)
         return len(self.entry.slot.key.encode()) + notes + headers + len(self.inline or b"")
@@ -83,7 +83,7 @@ class Parcel:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Debt:
-    """An entry that a region still lacks although the cursor has passed it."""
+    """An item of the retry queue: an entry that a region still lacks although the cursor has passed it."""
 
     slot: Slot
     changed: Stamp
@@ -97,7 +97,7 @@ class Debt:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Feed:
-    """How far one region has followed a bucket. The times are those of the next debts; None where there are none."""
+    """One region's progress in replicating a bucket. The times are those of the next retries, or None."""
 
     region: RegionId
     cursor: Stamp
@@ -109,7 +109,7 @@ class Feed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Share:
-    """A shared bucket in one shard."""
+    """The replication state of a bucket in one shard."""
 
     bucket: str
     created: Stamp

@@ -1,4 +1,4 @@
-"""The tables of shared buckets: from version 12 of a shard on."""
+"""The tables of replicated buckets. A shard has them from version 12 on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A bucket begins to be shared, its older versions get entries, and at its end all of that is forgotten."""
+"""Starts a bucket's replication, creates entries for its existing versions, and removes that state at the end."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "
 
 
 def share_bucket(shard: Shard, command: ShareBucket, at: At) -> Receipt:
-    """Carries out ShareBucket. A bucket with another identity is offered to all regions anew."""
+    """Applies ShareBucket. If the bucket's identity has changed, it is offered to all regions again."""
     tx, bucket = shard.tx, command.bucket
     if command.own in command.peers or not all(0 < one <= REGION_ID_MAX for one in (command.own, *command.peers)):
         raise InvalidArgument("geo.malformed", f"regions have different numbers from 1 to {REGION_ID_MAX}")

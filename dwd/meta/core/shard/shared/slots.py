@@ -1,7 +1,7 @@
-"""The rows behind a slot, as merging changes them: a version may come in anywhere among those of its key.
+"""Updates the rows of a slot during a merge, which may insert a version anywhere among those of its key.
 
-Nothing here makes an entry. The invariants of `dwd.meta.core.shard.versions` hold again once `show_latest` has run.
-Conflict records stand in the table `displaced`. They are no part of a bucket's usage, and no client can name them.
+This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `show_latest`.
+Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
 """
 
 from __future__ import annotations

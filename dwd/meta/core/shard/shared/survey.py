@@ -1,4 +1,4 @@
-"""Answers about the Merkle tree of a bucket, and about how its entries stand with another region."""
+"""Answers queries about a bucket's Merkle tree, and about the delivery of its entries to another region."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.meta.core.shard.shared.survey_queries import (
 from dwd.meta.core.tx import Reader, Row
 
 PAGE_ROWS = STEP_ROWS
-"""One command can make debts of a whole page."""
+"""One command can add a whole page to the retry queue."""
 _COLUMNS = ", ".join(f"e.{column}" for column in entries.COLUMNS.split(", "))
 _SIGHTINGS = f"""
 SELECT {_COLUMNS}, coalesce(d.since, e.since), coalesce(d.reason, ''),
@@ -76,7 +76,7 @@ def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
 
 
 def place_of(slot: Slot | None) -> tuple[int, bytes, int]:
-    """Returns where a slot stands in the order of leaves. None stands before all."""
+    """Returns a slot's sort key in leaf order. None sorts first."""
     return (-1, b"", 0) if slot is None else (leaf_of(slot.key.encode()), slot.key.encode(), slot.name)
 
 

@@ -1,4 +1,4 @@
-"""Questions of those who compare regions, or want to know what waits and why."""
+"""The queries that compare regions, and that show which entries are pending and why."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.meta.core.shard.shared.rows import Slot
 
 
 class Delivery(IntEnum):
-    """What the books say about an entry and one other region."""
+    """The recorded delivery status of an entry for one other region."""
 
     ACKNOWLEDGED = 0
     UNDER_WAY = 1
@@ -29,7 +29,7 @@ class TreeNode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sighting:
-    """As much of an entry as a comparison needs, with its way to one other region."""
+    """The fields of an entry that a comparison needs, with its delivery status for one other region."""
 
     slot: Slot
     dot: Stamp
@@ -98,7 +98,7 @@ class SurveyKey(Query[SightingsAnswer]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SurveyFailures(Query[SightingsAnswer]):
-    """Asks for a page of the debts whose last try failed, by key and slot: the parked ones, or the others."""
+    """Asks for a page of failed retries, by key and slot: either the dead letters (`parked`) or the others."""
 
     bucket: str
     region: RegionId

@@ -1,6 +1,6 @@
-"""Writes of this region get entries, in the transaction that makes them. Buckets that are not shared get none.
+"""Creates an entry for each local write to a replicated bucket, in the same transaction.
 
-The trackers of restores hear of these writes here too.
+It also reports local writes to the change trackers of running restores.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ Description = tuple[bytes, Lock]
 
 
 def dotted(shard: Shard, bucket: str, at: At) -> At:
-    """Returns when a new version is written: in a shared bucket, at a dot."""
+    """Returns the time of a new version. In a replicated bucket, its stamp is a dot."""
     return At(index=at.index, stamp=entries.upcoming_dot(shard, bucket, at)) if shard.region_for(bucket) else at
 
 
@@ -84,6 +84,6 @@ def edited(
 
 
 def compliance_until(shard: Shard, bucket: str, key: str, name: int) -> int:
-    """Returns the Unix ms until which a compliance that some region set binds the version; 0 where none is noted."""
+    """Returns when the compliance retention that any region set on the version ends (Unix ms), or 0."""
     entry = entries.find(shard.tx, bucket, Slot(key=key, name=name)) if shard.region_for(bucket) else None
     return 0 if entry is None else noted.compliance_until(entry.register.notes)

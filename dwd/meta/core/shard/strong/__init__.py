@@ -1,1 +1,1 @@
-"""A shard as one voter on the keys of strong buckets. `dwd.strong` proposes."""
+"""Makes a shard a Paxos acceptor for the keys of strong buckets. `dwd.strong` is the proposer."""

@@ -1,4 +1,4 @@
-"""The pacts that a shard follows. Its log orders them among its writes and votes, whatever a slow node believes."""
+"""Stores a shard's strong-bucket configs. Its log orders them with writes and votes, even if a node lags."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _FOLLOW = "INSERT INTO pacts VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0) ON CONFLICT (era
 
 
 def follow(shard: Shard, command: SetWriteGate) -> None:
-    """Takes over the pacts of a charter, unless the shard follows that one or a later one already."""
+    """Adopts the bucket configs of a federation config, unless the shard has that revision or a later one."""
     if shard.tx.row("SELECT 1 FROM write_gate WHERE revision >= ?", (command.revision,)):
         return
     if not all(0 < region <= REGION_ID_MAX for pact in command.pacts for region in pact.holders):
@@ -29,7 +29,7 @@ def follow(shard: Shard, command: SetWriteGate) -> None:
 
 
 def require(reader: Reader, bucket: str, era: int) -> Pact:
-    """Returns the pact without its witnesses. Raises Unavailable geo.strong_changing."""
+    """Returns the bucket's config without its witnesses. Raises Unavailable geo.strong_changing."""
     row = reader.row("SELECT identity, holders, state FROM pacts WHERE era = ? AND bucket = ?", (era, bucket))
     if row is None or row[2] is None:
         raise changing(bucket)
@@ -37,7 +37,7 @@ def require(reader: Reader, bucket: str, era: int) -> Pact:
 
 
 def era_of(shard: Shard, bucket: str) -> int:
-    """Returns the era of the pact that binds this region's bucket of that name; 0 where there is none."""
+    """Returns the epoch of the config that applies to this region's bucket of that name, or 0 if none does."""
     row = shard.tx.row(_BINDING, (bucket,)) if bucket in shard.named_by_pacts() else None
     return 0 if row is None else int(row[0])
 
@@ -50,6 +50,6 @@ def mark(tx: Tx, command: MarkPact, at: At) -> None:
 
 
 def marks(reader: Reader, era: int) -> PactMarks:
-    """Returns the marks of a pact that the shard has."""
+    """Returns the marks that the shard has stored for a config."""
     (row,) = reader.rows("SELECT doubted, vouched, recount, founded FROM pacts WHERE era = ?", (era,))
     return PactMarks(doubted=row[0], vouched=row[1], recount=row[2], founded=row[3])
