@@ -1,9 +1,9 @@
-"""That this node's identity is used once: asked when it starts, before it takes part in anything.
+"""Checks at startup, before the node takes part in anything, that no other daemon uses its identity.
 
-A directory that was copied, or a machine that was cloned, is the same node twice. Both would be believed in turn:
-addresses, replicas and fragments would change sides every few seconds, and each side would lack what the other took.
+A copied directory or a cloned machine runs the same node twice. Peers would believe each in turn: addresses, replicas
+and fragments would switch every few seconds, and each copy would lack the other's writes.
 
-Hazard: only the places are asked where this node was before; a copy that runs anywhere else is not seen.
+Hazard: only this node's earlier addresses are probed. A copy that runs anywhere else is not detected.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.base.ids import NodeId, hex_id
 
 ASK_SECONDS = 2.0
 _FIRST_INCARNATION = 1
-"""Nobody believes what a node says of itself to itself."""
+"""Any value will do, because a node ignores an address that it announces to itself."""
 
 
 async def require_alone(telling: Telling, node: NodeId, places: Iterable[str]) -> None:

@@ -1,4 +1,4 @@
-"""How one node tells another where it is: a port with a gRPC twin (`dwd.addresses.rpc.tell`) and one in tests."""
+"""The port by which a node announces its address. `GrpcGossip` implements it, and tests have a fake."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from dwd.base.ids import NodeId
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Told:
-    """What a node answered: its own word, and what it heard of others."""
+    """A node's reply: its own address, and those that it has heard for others."""
 
     answered: Hint | None
-    """None: it does not know yet where it listens. Proven only if that node was asked for."""
+    """None if the node does not know its address yet. It is authenticated only if the caller named that node."""
     heard: tuple[Hint, ...]
 
 
 class Telling(Protocol):
     async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> Told:
-        """Tell whoever is at `address` where this node is; with `node`, only that one. Raises DwError."""
+        """Announces this node's address to whoever is at `address`, or only to `node` if given. Raises DwError."""
         ...

@@ -1,4 +1,4 @@
-"""What a node knows of where the nodes of its cluster are, itself among them, and keeps over a restart."""
+"""Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.runtime.files import Files
 
 HEARD_MAX = 256
-"""Hints in one answer; where there are more, each answer begins where the last one ended."""
+"""The most hints in one reply. If there are more, each reply continues where the last one ended."""
 _log = structlog.get_logger("dwd.addresses")
 
 
 class Whereabouts:
-    """Owned by one event loop. `on_learned` is set by whoever looks for nodes, and called when one is elsewhere now."""
+    """Belongs to one event loop. `Finder` sets `on_learned`, which is called when a node's address changes."""
 
     def __init__(self, node: NodeId, files: Files, path: Path, clock: Clock) -> None:
         self.node = node
@@ -32,7 +32,7 @@ class Whereabouts:
         remembered = store.load(files, path, node)
         self._previous = remembered.own
         self.own: Hint | None = None
-        """What this node tells of itself; None until it listens."""
+        """The hint that this node announces, or None until it listens."""
         self.hints = Hints(node, remembered.hints)
         self._written = remembered
         self._next = 0
@@ -40,17 +40,17 @@ class Whereabouts:
 
     @property
     def before(self) -> str:
-        """Where this node was when it last ran; empty when it never did."""
+        """Returns this node's address in its last run, or "" if it never ran."""
         return "" if self._previous is None else self._previous.address
 
     def listen_at(self, address: str) -> None:
-        """This node is at `address` from now on."""
+        """Sets this node's address."""
         self.own = next_own(self._previous, self.node, address, self._clock.unix_ms())
         if self.own != self._previous and self._previous is not None:
             _log.info("this node has another address", address=address, before=self._previous.address)
 
     def told(self, word: Hint) -> Told:
-        """Another node tells where it is: what to answer it."""
+        """Handles another node's announcement, and returns the reply."""
         self.learn(word)
         heard = self.hints.heard()
         if len(heard) > HEARD_MAX:
@@ -60,21 +60,21 @@ class Whereabouts:
         return Told(answered=self.own, heard=heard)
 
     def learn(self, hint: Hint) -> None:
-        """A node's own word."""
+        """Records an address that a node announced itself."""
         before = self.hints.address(hint.node)
         if self.hints.learn(hint):
             _log.info("a node has another address", peer=hex_id(hint.node), address=hint.address, before=before)
             self.on_learned()
 
     def hear(self, heard: Hint) -> None:
-        """What another node says it heard of a third, or of this one."""
+        """Records what another node has heard about a third node, or about this one."""
         if self.own is not None and heard.node == self.node:
             self.own = outbid(self.own, heard)
         else:
             self.hints.suspect(heard.node, heard.address)
 
     async def keep(self) -> None:
-        """Write down what changed, if anything did. A disk that takes nothing costs the memory of it only."""
+        """Saves any changes. If the write fails, they are only forgotten at a restart."""
         present = store.Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
         if present == self._written:
             return

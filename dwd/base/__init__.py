@@ -1,1 +1,4 @@
-"""What every package may use: errors, ids, units, limits, clocks. Only `requirements` does I/O."""
+"""Values that every package may use: errors, ids, units, limits and clocks.
+
+No request enters here. Start at `errors` and `ids`. I/O is the exception: `requirements` and `user_files` read files.
+"""

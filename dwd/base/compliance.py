@@ -1,6 +1,6 @@
-"""The words of compliance: frameworks, checks, their states, and what a package implements to add a check.
+"""Defines compliance frameworks, checks, their states, and the protocol that a package implements to add a check.
 
-Hazard: the names of frameworks, checks and states stand in stored histories and in reports. They must not change.
+Hazard: the names of frameworks, checks and states appear in stored histories and in reports. They must not change.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The record of a failover, as the charter keeps it."""
+"""The record of a failover, as the federation config stores it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pacts: which buckets are `strong`, and which regions vote on them. The charter keeps them."""
+"""Records which buckets are `strong`, and which regions vote on them. This is part of the federation config."""
 
 from __future__ import annotations
 
@@ -10,24 +10,24 @@ from dwd.base.ids import RegionId
 
 PACTS_MAX = 100
 COPIES = 2
-"""So many regions have the bytes of a write before it is put to the vote."""
+"""The number of regions that must store a write's data before the vote on it."""
 
 
 class PactState(IntEnum):
-    """A pact goes through these in order. Clients write only while it is active."""
+    """A strong bucket goes through these states in order. Clients write only while it is active."""
 
     OPENING = 0
-    """The regions exchange what they took before."""
+    """The regions exchange the writes that they accepted earlier."""
     ACTIVE = 1
     CLOSING = 2
-    """The regions fetch all that was chosen."""
+    """The regions fetch all chosen writes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pact:
-    """One time of a bucket being strong. `era` names it: the revision of the charter that began it.
+    """The config of a strong bucket for one epoch. `era` is the revision of the federation config that began it.
 
-    Invariant: its voters never change, so any two of its majorities share a region.
+    Invariant: its voters never change, so any two of its majorities share a region. The class name is a wire name.
     """
 
     bucket: str
@@ -49,7 +49,7 @@ class Pact:
 
 
 def changing(bucket: str) -> Unavailable:
-    """Returns the error for a request that meets a pact which begins or ends."""
+    """Returns the error for a request to a bucket that is becoming strong, or ceasing to be."""
     return Unavailable(
         "geo.strong_changing",
         f"consistency `strong` is being turned on or off for bucket {bucket}",

@@ -1,7 +1,7 @@
-"""Declares the values that are made anew for every request.
+"""Declares dataclasses that are cheap to build, for values that every request creates.
 
-A frozen dataclass sets each field by a call, which makes it twice as slow to build. These values are frozen for the
-type checker alone, and it refuses every assignment to them.
+A frozen dataclass sets each field by a call, which makes it twice as slow to build. These values are frozen only for
+the type checker, which refuses every assignment to them.
 """
 
 from __future__ import annotations

@@ -77,7 +77,7 @@ class Invitation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Charter:
-    """All that the regions decide together. `regions` are sorted by number, removed ones among them."""
+    """The configuration that the regions agree on. `regions` is sorted by number, and includes removed ones."""
 
     identity: str
     """The id of the cluster that founded the federation, with a suffix if it did so by seceding."""

@@ -1,1 +1,4 @@
-"""Connections of clients: how many there may be, from where, and for how long and how much they may be unfinished."""
+"""HTTP connections, with limits on their number, their source, and the time and size of unfinished requests.
+
+A client's connection enters at `listener`, passes `limiter`, and is served by `http`. Outgoing ones use `egress`.
+"""

@@ -1,7 +1,7 @@
-"""Writes an answer to its connection: the head and the first pieces of the body in one system call, without a copy.
+"""Writes an HTTP response. The head and the first pieces of the body leave in one system call, without a copy.
 
-aiohttp's responses write each piece by itself, or join them first.
-Invariants: no header breaks its line; a body never exceeds the length that its head names.
+aiohttp's responses write each piece separately, or join them first.
+Invariants: no header contains a line break; a body never exceeds its declared length.
 Source: RFC 9112 sections 4 (status line), 6.3 (length of a body), 7.1 (chunks) and 9.3 (persistence).
 """
 
@@ -23,7 +23,7 @@ _CONTROLS = bytes((*range(0x09), *range(0x0A, 0x20), 0x7F))
 
 
 class Answer:
-    """The answer to one request. `write` and `end` never wait: a writer drains the connection when it is full."""
+    """Writes one response. `write` and `end` never wait, so the caller drains the connection when it is full."""
 
     __slots__ = ("_chunked", "_head", "_request", "has_body", "left", "outcome")
 
@@ -42,7 +42,7 @@ class Answer:
         self._request = request
         self.has_body = status not in _BODILESS and request.method != "HEAD"
         self.left = length if self.has_body else 0
-        """Bytes of the body that are still owed; None where the head names no length."""
+        """The bytes of the body still to be written, or None if no length was declared."""
         self._chunked = modern and self.left is None
         lines = [
             f"{'HTTP/1.1' if modern else 'HTTP/1.0'} {status} {reason or _REASONS.get(status, '')}",
@@ -65,7 +65,7 @@ class Answer:
         """What the handler returns to aiohttp."""
 
     def write(self, pieces: Sequence[Buffer]) -> int:
-        """Writes the pieces, behind the head if that has not left, and returns their size. Raises ConnectionError."""
+        """Writes the head if it is unsent, then the pieces, and returns their size. Raises ConnectionError."""
         size = sum(map(len, pieces))
         if self.left is not None:
             if size > self.left:

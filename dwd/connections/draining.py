@@ -1,10 +1,10 @@
-"""Ends the connections of an HTTP listener so that no request fails.
+"""Closes the connections of an HTTP listener without failing a request.
 
-HTTP/1.1 can only tell a client to leave in an answer. Closing a connection that rests races with its next request,
-and the client cannot know whether that was carried out. So a connection is closed only once it has been quiet for a
-while. A client at work sends its next request before that, and is told `Connection: close`.
+HTTP/1.1 can ask a client to disconnect only in a response. Closing an idle connection races with its next request, and
+the client cannot know whether that ran. So a connection is closed only after it has been idle for a while. An active
+client sends its next request sooner, and receives `Connection: close`.
 
-Hazard: a request that leaves just as a quiet connection is closed is lost, as at any keep-alive timeout.
+Hazard: a request sent just as an idle connection is closed is lost, as at any keep-alive timeout.
 Source: RFC 9112 sections 9.5 and 9.6.
 """
 
@@ -23,15 +23,15 @@ from dwd.connections.listener import Listener
 QUIET_SECONDS = 0.5
 LOOK_SECONDS = 0.01
 CUT_SECONDS = 0.1
-"""How long a request that is cut gets to clean up."""
+"""How long an aborted request gets to clean up."""
 
 _log = structlog.get_logger("dwd.connections")
 
 
 async def drain(listener: Listener, gate: Gate, http: HttpServer, clock: Clock, *, is_late: Callable[[], bool]) -> None:
-    """Cuts what is left once it `is_late`. The caller ends every answer with `Connection: close`.
+    """Drains, and aborts what is left once `is_late` is true. The caller adds `Connection: close` to every response.
 
-    The port stays open until the connections that rest are gone, because their clients connect anew at once.
+    The port stays open until the idle connections are gone, because their clients reconnect at once.
     """
 
     async def wait_while(holds: Callable[[], bool]) -> None:

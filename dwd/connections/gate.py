@@ -1,15 +1,15 @@
-"""Who may be connected: limits in total and per address, deadlines and a budget of bytes for unfinished heads.
+"""Limits connections in total and per address, and bounds the time and memory of unfinished request heads.
 
-A connection is *waiting* from its acceptance to the end of its first head, and again between two requests; in between
-it is *busy*. Only waiting ones may be cut. At a limit the newcomer takes the place of a waiting one: of its own address
-where that is at its limit, else of the address with most connections; first one that never finished a head, the oldest
-of them, then the one that rested longest. So a client that holds thousands half open costs itself its connections,
-and nobody else theirs. Where all are busy the newcomer is refused.
+A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. Only
+waiting ones may be closed. At a limit, a new connection evicts a waiting one: from its own address if that is at its
+limit, else from the address with most connections. The oldest that never finished a head goes first, then the one idle
+longest. So a client with thousands of half-open connections loses only its own. If all are busy, the new connection is
+refused.
 
-An unfinished head has `head_seconds`, counted from the acceptance or from its first byte on a connection that was used
-before. All unfinished heads together hold at most `head_bytes_total`: past it the oldest is cut.
+A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
+All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
 
-Invariant: the sums are those of the places that were entered and not left.
+Invariant: the totals are sums over the permits that were granted and not yet released.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ STOPPING = "stopping"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateLimits:
-    """The limits of one listener. `head_bytes_max` is what one connection may hold unfinished, `head_bytes_total` all
-    together.
+    """The limits of one listener. `head_bytes_max` bounds the unfinished head of one connection, and `head_bytes_total`
+    those of all.
     """
 
     connections: int = 4_096
@@ -61,7 +61,7 @@ class GateLimits:
 
 
 class Place:
-    """One connection's place, left at once when it is cut; every method may come later than that."""
+    """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
 
     __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "left", "since")
 
@@ -70,30 +70,30 @@ class Place:
         self.address = address
         self.cut = cut
         self.since = since
-        """When its unfinished head began, or else when it began to rest."""
+        """When its unfinished head began, or else when it became idle."""
         self.busy = False
         self.finished = False
-        """A head was finished on it, ever."""
+        """Whether it has ever completed a head."""
         self.held = 0
         """Bytes received that no request has taken yet."""
         self.left = False
 
     def received(self, size: int) -> None:
-        """So many bytes of heads came that no request has taken."""
+        """Counts bytes of heads that no request has consumed yet."""
         if not self.left:
             self._gate.received(self, size)
 
     def taken(self) -> None:
-        """A request took all that was received."""
+        """Notes that a request has consumed all received bytes."""
         self._gate.forget_bytes(self)
 
     def began(self) -> None:
-        """A request is being served."""
+        """Marks the connection as busy."""
         if not self.left:
             self._gate.began(self)
 
     def ended(self) -> None:
-        """The request was answered; the connection is kept."""
+        """Marks the connection as idle after a response."""
         if not self.left:
             self._gate.ended(self)
 
@@ -106,13 +106,13 @@ class Place:
 class _Address:
     count: int = 0
     fresh: OrderedDict[int, Place] = field(default_factory=OrderedDict)
-    """Never finished a head; the oldest first."""
+    """The connections that never completed a head, oldest first."""
     resting: OrderedDict[int, Place] = field(default_factory=OrderedDict)
-    """Between two requests; who rested longest first."""
+    """The connections between two requests, longest idle first."""
 
 
 class Gate:
-    """Says who may be connected to one listener; used on its event loop only."""
+    """Admits and evicts the connections of one listener. Use it only on that listener's event loop."""
 
     def __init__(self, name: str, limits: GateLimits, clock: Clock) -> None:
         self.name = name
@@ -125,7 +125,7 @@ class Gate:
         """Unfinished heads, the oldest first."""
 
     def enter(self, address: str, cut: Callable[[str], None]) -> Place | None:
-        """A place for a connection from that address; None where it must be turned away."""
+        """Returns a permit for a connection from the address, or None if it must be refused."""
         key = grouped(address)
         found = self._addresses.get(key)
         if found is not None and found.count >= self.limits.per_address:
@@ -145,7 +145,7 @@ class Gate:
         return place
 
     def sweep(self) -> None:
-        """Cut those whose heads are overdue. To be called about once a second."""
+        """Closes the connections whose heads are overdue. Call it about once a second."""
         latest = self._clock.monotonic() - self.limits.head_seconds
         while self._heads:
             oldest = next(iter(self._heads.values()))
@@ -204,7 +204,7 @@ class Gate:
             del self._addresses[place.address]
 
     def _set_aside(self, place: Place) -> None:
-        """It waits no longer."""
+        """Removes the connection from those that are waiting."""
         mine = self._addresses[place.address]
         mine.fresh.pop(id(place), None)
         mine.resting.pop(id(place), None)
@@ -228,7 +228,7 @@ def _nothing(_reason: str) -> None:
 
 
 def grouped(address: str) -> str:
-    """What counts as one address: of IPv6 the network of 64 bits, which one customer has to himself."""
+    """Returns what counts as one address. For IPv6 this is the /64 network, which belongs to one customer."""
     if ":" not in address:
         return address
     try:

@@ -73,7 +73,7 @@ class Reach:
         return (self.public and is_public) or any(target in network for network in self.networks)
 
     def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:
-        """Is the `socket_factory` of a session that keeps its connections. Raises AddressRefused."""
+        """Serves as the `socket_factory` of a session that reuses connections. Raises AddressRefused."""
         family, kind, protocol, _, (address, *_) = place
         if not self.permits(address):
             raise AddressRefused(errno.EACCES, f"the address {address} is not allowed")
@@ -81,7 +81,7 @@ class Reach:
 
 
 ANYWHERE = Reach(networks=_networks("0.0.0.0/0", "::/0"))
-"""Permits whatever a site may route, and so refuses only what no `Reach` permits."""
+"""Permits whatever a site may route, and so refuses only what no `EgressPolicy` permits."""
 
 
 class AddressRefused(PermissionError):
@@ -162,7 +162,7 @@ def failure_of(error: Exception, seconds: float) -> str:
 
 
 class _Pinned(AbstractResolver):
-    """Gives aiohttp the addresses that were checked. The certificate is still held against the name."""
+    """Gives aiohttp the addresses that were checked. The certificate is still verified against the host name."""
 
     def __init__(self, addresses: tuple[str, ...]) -> None:
         self._addresses = addresses

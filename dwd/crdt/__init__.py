@@ -1,4 +1,5 @@
-"""Values that converge: whatever order regions merge them in, and however often, they end up the same.
+"""Conflict-free replicated data types: values that converge, however often and in whatever order regions merge them.
 
-It knows no tables, no wire and no time. State machines (`dwd.meta.core`) call it to judge what another region wrote.
+Nothing here uses tables, the network or a clock. The state machines (`dwd.meta.core`) enter at `register.merge` and
+`notes.merge_notes` to apply another region's writes.
 """

@@ -1,10 +1,10 @@
-"""Rulings: the writes by which a strategy puts something in the place of a conflict's winner.
+"""Builds resolution writes, by which a conflict strategy replaces the winner of a conflict.
 
-A ruling has a dot of its own, but ranks as the client's write beneath it, however late it is made. So every write or
-deletion that beats the winner beats the ruling, even one that is still on its way from another region.
+A resolution has its own dot, but ranks as the client write beneath it, however late it is made. So every write or
+deletion that beats the winner also beats the resolution, even one that is still in flight from another region.
 
-A client may also have deleted the loser, and lost to the same winner. Such a deletion leaves a trace among the key's
-conflict records. No ruling restores what a trace has seen, and one that was too quick is retracted.
+A client's deletion of the conflicting version may lose to the same winner. It then leaves a trace among the key's
+conflict records. No resolution restores what a trace has seen, and one that came too early is retracted.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _DELETIONS = RegionId(0)
 
 
 def overrule(current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False) -> Register:
-    """Returns a ruling that replaces `current`. It counts as the write `restored`, or else as the winner."""
+    """Returns a resolution that replaces `current`. It counts as the write `restored`, or else as the winner."""
     origin, made = current.dated if restored is None else origin_of(restored), overwrite(current, dot, deleted=deleted)
     return replace(made, vector=vector_of((*made.vector, origin)), ruling=replace(_behind(current), origin=origin))
 
@@ -55,7 +55,7 @@ def has_seen(register: Register, dot: Stamp) -> bool:
 
 
 def restores(register: Register) -> bool:
-    """Returns whether the register holds a loser in the place of its winner."""
+    """Returns whether the register holds a conflicting version instead of the winner."""
     return not register.deleted and origin_of(register) != register.dated
 
 

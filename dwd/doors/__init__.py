@@ -1,1 +1,4 @@
-"""What every door of a node does alike: it describes each request, has it checked, and tells what became of it."""
+"""The request middleware that all APIs of a node share: checks before the work, and observers after it.
+
+An API describes each request as a `request.Request` and passes it through `chain.Middleware`.
+"""

@@ -1,4 +1,4 @@
-"""A request as checks and observers see it, whichever door it came through."""
+"""A request as checks and observers see it, whichever interface received it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SAMPLE_BYTES = 512
 
 
 class Door(StrEnum):
-    """The ways into a node."""
+    """The interfaces through which requests reach a node."""
 
     S3 = "s3"
     REST = "rest"

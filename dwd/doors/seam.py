@@ -1,9 +1,9 @@
-"""The one place where other packages take part in the requests of all doors.
+"""The middleware chain, through which other packages take part in the requests of all APIs.
 
-A door calls `screen` before it authenticates, `admit` before the work, `release` before the first byte of the answer,
+An API calls `screen` before it authenticates, `admit` before the work, `release` before the first byte of the response,
 and `finish` once, whatever happened.
 
-Invariants: a check that fails by a bug refuses the request; an observer that fails harms neither it nor the others.
+Invariants: a check that fails by a bug refuses the request; a failing observer affects neither it nor other observers.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Check = Callable[[Request], Awaitable[None] | None]
 Demand = Callable[[Request], Audit]
 """Says how much of the access to the request's bucket and key is recorded. The highest answer counts."""
 Observer = Callable[[Request], None]
-"""Is told of a finished request. It must not block, and should not keep the request."""
+"""Receives a finished request. It must not block, and should not keep the request."""
 
 _ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
 """A global is looked up faster than a member of an enum."""
@@ -35,7 +35,7 @@ _log = structlog.get_logger("dwd.doors")
 
 
 class Witness(Protocol):
-    """Makes the records for which requests wait."""
+    """Writes the audit records that requests must wait for."""
 
     async def begin(self, request: Request) -> None:
         """Returns once it is durable that the change is about to be made. Raises Unavailable."""
@@ -47,7 +47,7 @@ class Witness(Protocol):
 
 
 class Seam:
-    """One for each process. With nothing plugged in, it lets everything pass."""
+    """The middleware chain of one process. An empty chain admits every request."""
 
     def __init__(self) -> None:
         self.screens: list[Check] = []
@@ -58,9 +58,9 @@ class Seam:
         """They run when authentication has failed. What one returns is answered instead, to hide the reason."""
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
-        """They run last, and only for requests that may leave a record in the audit trail."""
+        """They run last, and only for requests that may leave a record in the audit log."""
         self.admin_checks: list[Check] = []
-        """They run last, and only for administrative acts."""
+        """They run last, and only for administrative requests."""
         self.observers: list[Observer] = []
         """They see each request and each part once, also those that were refused."""
         self.suspects: list[Callable[[], frozenset[str]]] = []
@@ -77,7 +77,7 @@ class Seam:
     async def admit(self, request: Request) -> None:
         """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
         await _run(self.checks, request)
-        if request.effect is _ADMIN:  # no demand may keep operators from mending the trail
+        if request.effect is _ADMIN:  # no demand may keep operators from repairing the audit log
             await _run(self.admin_checks, request)
         elif request.bucket:
             for demand in self.demands:
@@ -112,7 +112,7 @@ class Seam:
                 _log.exception("an observer of requests failed", request_id=request.id)
 
     def refuse(self, request: Request, error: DwError) -> None:
-        """Finishes a request that its door turns away."""
+        """Finishes a request that its API refuses."""
         request.refused = True
         request.fail(error)
         self.finish(request)

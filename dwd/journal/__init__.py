@@ -1,1 +1,4 @@
-"""Checksummed frames in batches, group commit and torn-tail recovery; users bring their own segment policies."""
+"""A write-ahead journal: batches of checksummed frames, group commit, and recovery from a torn tail.
+
+Writes enter at `writer`, reads at `reader`, and a restart at `recovery`. Each user supplies a `SegmentPolicy`.
+"""

@@ -1,4 +1,4 @@
-"""Reading a whole journal back after a stop of any kind, and cutting what the last moment left half done.
+"""Replays a journal after any kind of stop, and truncates an incomplete last write.
 
 The rules, from the writer's promise that batch n+1 is written only after batch n is durable:
 * a bad batch with a sound one after it, in its own segment or a later one, was durable once: CORRUPT;

@@ -1,1 +1,4 @@
-"""What operators see of a node: metric definitions and their export, traces, logs, health."""
+"""A node's metrics, traces, logs and health checks.
+
+Code records through `metrics` and `tracing`. A Prometheus scrape enters at `exposition.render`.
+"""

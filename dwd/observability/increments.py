@@ -28,7 +28,7 @@ class Increments:
 
 
 class Tally:
-    """Remembers what this process has told already."""
+    """Remembers what this process has already reported."""
 
     def __init__(self) -> None:
         self._sums: dict[str, dict[Key, float]] = {}
@@ -54,7 +54,7 @@ class Tally:
 
 
 class Absorber:
-    """Adds what one other process tells to the metrics here. Its gauges get `labels`."""
+    """Adds the increments of one other process to the local metrics. Its gauges get `labels`."""
 
     def __init__(self, **labels: Label) -> None:
         self._labels = labels

@@ -1,4 +1,4 @@
-"""The names that Prometheus knows our metrics by.
+"""Converts the names of metrics to their Prometheus form.
 
 Source: OpenTelemetry specification, "Prometheus and OpenMetrics Compatibility", section "Metric Metadata".
 """

@@ -1,1 +1,1 @@
-"""Lays reports out as Markdown, HTML and PDF."""
+"""Renders reports as Markdown, HTML and PDF. A caller builds a `sheet.Sheet` and passes it to `bodies.body_of`."""

@@ -1,1 +1,4 @@
-"""Calls between machines: mutual TLS servers and channels, admission by identity, errors on the wire."""
+"""gRPC between machines: servers and channels with mutual TLS, admission by identity, and the encoding of errors.
+
+An incoming call enters at `server.RpcServer` and passes `guard`. An outgoing call uses `channels` and `calls.call`.
+"""

@@ -1,4 +1,4 @@
-"""Who may call what: the question the server asks before every call, and the limits it keeps."""
+"""Defines the authorization check that the server runs before every call, and the server's limits."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Bearers(Protocol):
 
 
 class Door(Protocol):
-    """Has the calls of operators checked and told of."""
+    """Passes the calls of operators through the middleware's checks and observers."""
 
     def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
         """Returns what is to run for each admitted call. It is asked once for a method."""

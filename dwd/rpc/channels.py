@@ -1,7 +1,7 @@
-"""Channels to the other nodes: one per node and lane, kept, and moved when a node's address changes.
+"""Caches gRPC channels, one for each node and kind, and replaces them when a node's address changes.
 
-A call on a channel whose node is down fails at once (calls never wait for a connection that cannot be made), and a
-node that comes back is found within about a second: back-off stands in `dwd.rpc.options`.
+A call to a node that is down fails at once, and never waits for a connection. A node that comes back is found within
+about a second. `dwd.rpc.options` sets the back-off.
 
 Invariants: the certificate at the other end names exactly the node that was asked for.
 """
@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class Lane(Enum):
-    """Each lane is a connection of its own, so that a heartbeat never waits behind megabytes."""
+    """Each kind has its own connection, so that a heartbeat never waits behind megabytes."""
 
     URGENT = "urgent"
     """Small messages: consensus, control."""

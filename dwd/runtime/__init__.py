@@ -1,1 +1,4 @@
-"""The machine underneath: clock, randomness, files, task supervision, background workers, pacing."""
+"""What a process needs to run: clock, randomness, files, task supervision, background workers and pacing.
+
+File I/O enters at `files.Files`, tasks at `tasks.Tasks`, and background work at `workers.WorkerRunner`.
+"""

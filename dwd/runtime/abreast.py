@@ -1,4 +1,4 @@
-"""Several things at a time, a bounded number of them."""
+"""Runs coroutines with bounded concurrency."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ A = TypeVar("A")
 
 
 async def abreast(items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at_once: int) -> None:
-    """`act` on each item. The first failure ends the others and is raised as it was."""
+    """Awaits `act` for each item. The first failure cancels the others, and is raised unchanged."""
     left = iter(items)
 
     async def worker() -> None:
@@ -28,7 +28,7 @@ async def abreast(items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at
 
 
 def first_of(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The error to show for all that failed together: the first that was meant for a caller, else the first."""
+    """Returns the error to report for a group: the first DwError, or else the first exception."""
     meant = group.subgroup(DwError)
     found: BaseException = group if meant is None else meant
     while isinstance(found, BaseExceptionGroup):

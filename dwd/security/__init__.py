@@ -1,1 +1,4 @@
-"""Who a peer is and how secrets rest: cluster authority, identities, join tokens, sealing, access keys."""
+"""The cluster's public key infrastructure: certificate authority, node identities, renewal and join tokens.
+
+`authority` issues certificates, `identity` loads this node's, and `peers` identifies a caller by its certificate.
+"""

@@ -53,8 +53,8 @@ class Scheme(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sealing:
-    """What an object's row says of how its bytes are sealed. `box`, empty for inline bytes under the bucket's key,
-    holds the data key.
+    """Records in an object's row how its data is encrypted. `box` holds the wrapped data key, and is empty for inline
+    data under the bucket's key.
     """
 
     scheme: Scheme = Scheme.NONE

@@ -1,4 +1,4 @@
-"""Boxes sealed with the cluster's keys, sealed anew with its newest one: what they hold is only ever in memory."""
+"""Re-encrypts secrets with the cluster's newest key. Their plaintext exists only in memory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ RECORD_PURPOSE = "record secrets"
 
 
 class Rewrapper:
-    """For one ring; each purpose has subkeys of its own."""
+    """Re-encrypts with one keyring. Each purpose has its own subkeys."""
 
     def __init__(self, ring: Keyring) -> None:
         self._ring = ring

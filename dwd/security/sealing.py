@@ -1,9 +1,9 @@
-"""Sealing to one node's public key: how the keyring and the authority's key reach a node and nobody else.
+"""Encrypts to one node's public key, so that only that node can read the keyring and the authority's key.
 
     box: [1 format = 1][32 ephemeral X25519 public key][ciphertext][16 tag]
 
-The AES-256-GCM key is HKDF-SHA256(shared secret, salt = ephemeral || recipient, info = label || context): it is used
-once, so its nonce is all zeros. `context` says what the box is for and where it belongs; it must be the same to open.
+The AES-256-GCM key is HKDF-SHA256(shared secret, salt = ephemeral || recipient, info = label || context). It is used
+once, so its nonce is all zeros. `context` names the box's purpose and owner, and must be the same for decryption.
 Source: RFC 7748, RFC 5869; the construction is that of ECIES (SEC 1, 5.1).
 """
 
@@ -41,7 +41,7 @@ def new_sealing_key() -> SealingKey:
 
 
 def sealing_key(private: bytes) -> SealingKey:
-    """The pair of a private key that was kept. Raises Corrupt for anything but 32 bytes."""
+    """Returns the key pair of a stored private key. Raises Corrupt unless it has 32 bytes."""
     if len(private) != KEY_BYTES:
         raise Corrupt("security.bad_key", f"a sealing key has {KEY_BYTES} bytes, not {len(private)}")
     public = X25519PrivateKey.from_private_bytes(private).public_key().public_bytes_raw()
@@ -49,7 +49,7 @@ def sealing_key(private: bytes) -> SealingKey:
 
 
 def seal_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") -> bytes:
-    """A box only the holder of `public_key`'s private key opens. Raises InvalidArgument for a bad public key."""
+    """Returns a box that only the matching private key decrypts. Raises InvalidArgument for a bad public key."""
     ephemeral = X25519PrivateKey.generate()
     try:
         shared = ephemeral.exchange(X25519PublicKey.from_public_bytes(public_key))
@@ -61,7 +61,7 @@ def seal_for(public_key: bytes, plaintext: bytes, *, context: bytes = b"") -> by
 
 
 def open_sealed(key: SealingKey, box: bytes, *, context: bytes = b"") -> bytes:
-    """The plaintext of a box. Raises Corrupt when it is damaged, for another key, or of another context."""
+    """Returns the plaintext. Raises Corrupt if the box is damaged, or is for another key or context."""
     if len(box) < HEADER_BYTES + TAG_BYTES:
         raise Corrupt("security.box_damaged", f"a sealed box of {len(box)} bytes is too short")
     if box[0] != FORMAT:

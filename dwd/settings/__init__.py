@@ -1,1 +1,1 @@
-"""Settings of the cluster: how one is declared, and the one resolver that says which value holds."""
+"""Declares cluster settings and resolves their values. Reads enter at `declaration`, and changes at `proposal`."""

@@ -1,4 +1,4 @@
-"""The alert rules with their times cut short, so that a test sees an alert fire and resolve within a minute."""
+"""Shortens the times of the alert rules, so that a test sees an alert fire and resolve within a minute."""
 
 from __future__ import annotations
 

@@ -1,9 +1,8 @@
-"""A directory whose addresses lead through this process, so that a test can cut or slow the way between two nodes.
+"""Proxies TCP between nodes through this process, so that a test can cut or delay a link.
 
-Below TLS and gRPC: whatever nodes say to each other passes here as bytes, and a cut looks to both ends like a network
-that swallows packets. A connection between two nodes belongs to the one that opened it; both directions of it pass
-here and are judged each by itself, so a cut may be one-way. What a cut holds back flows on when it ends, unless an end
-gave the connection up meanwhile: as TCP sends again what was not acknowledged.
+The proxy works below TLS and gRPC, so a cut looks to both ends like packet loss. A connection is proxied by the node
+that opened it. Each direction is handled separately, so a cut may be one-way. Bytes held back by a cut are delivered
+when it ends, as TCP would retransmit them, unless either end has closed the connection.
 """
 
 from __future__ import annotations
@@ -49,12 +48,12 @@ class Relay:
         self._tasks = Tasks("rpc.relay", _failed)
 
     def address(self, node_id: NodeId) -> str:
-        """Of a listener here that leads to the node. Raises NotFound."""
+        """Returns the address of a local listener that forwards to the node. Raises NotFound."""
         host, port = self.detour(node_id, 0)
         return f"{host}:{port}"
 
     def detour(self, node_id: NodeId, port: int) -> tuple[str, int]:
-        """Return a listener here that leads to a port of the node; 0 is its gRPC port. Raises NotFound."""
+        """Returns a local listener that forwards to a port of the node; 0 is its gRPC port. Raises NotFound."""
         _ = self._directory.address(node_id)
         place = self._places.get((node_id, port))
         if place is None:
@@ -75,7 +74,7 @@ class Relay:
                 _ = self._tasks.spawn(self._pass_on(accepted, target, port), name=f"with-{target:x}")
 
     async def _pass_on(self, accepted: socket.socket, target: NodeId, port: int) -> None:
-        """One connection, until both directions ended or one broke."""
+        """Forwards one connection until both directions end or one fails."""
         near_reader, near = await asyncio.open_connection(sock=accepted)
         far: asyncio.StreamWriter | None = None
         try:

@@ -1,1 +1,1 @@
-"""The rules of hints: which of two is newer, what is kept, what is asked next. No I/O."""
+"""The rules of address hints, without I/O: which of two is newer, which are kept, and which are tried next."""

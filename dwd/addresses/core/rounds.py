@@ -1,4 +1,4 @@
-"""Whom to ask in one round of looking for the other nodes, so that a round is bounded and nobody is left out."""
+"""Chooses the addresses to try in one round of discovery, so that a round is bounded and none is starved."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ASKED_MAX = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """An address, and who is expected there; None: whoever it is."""
+    """An address to try, and the node expected there. None accepts any node."""
 
     address: str
     node: NodeId | None

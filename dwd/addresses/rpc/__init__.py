@@ -1,1 +1,1 @@
-"""The wire of addresses: one small method between nodes."""
+"""The gRPC method by which nodes exchange their addresses."""

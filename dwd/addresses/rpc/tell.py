@@ -1,7 +1,7 @@
-"""Telling and being told: both ends of the one method.
+"""Implements the client and the server of address gossip.
 
-The caller's certificate names the node that speaks, so an address is only ever told by its own node. The answer is that
-of the node whose certificate the caller asked for; where it asked for none, it is a lead.
+The caller's certificate identifies it, so a node can announce only its own address. The reply is authenticated if the
+caller asked for a specific node's certificate. Otherwise it is only an address to try.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ if TYPE_CHECKING:
     Context = grpc.aio.ServicerContext[Any, Any]
 
 TELL_SECONDS_MIN = 0.02
-"""Between two words of one node."""
+"""The shortest interval between two announcements of one node."""
 
 
 class GrpcTelling:
-    """Implements `Telling`; `register` lets others tell this node."""
+    """Implements `Gossip`. `register` lets this node receive announcements."""
 
     def __init__(self, channels: Channels, whereabouts: Whereabouts, clock: Clock) -> None:
         self._channels = channels
@@ -44,7 +44,7 @@ class GrpcTelling:
         server.add(lambda grpc_server: wire.add_AddressesServicer_to_server(self._servicer, grpc_server))
 
     async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> Told:
-        """Raises DwError: nobody there, another node, one that does not know this method or this node."""
+        """Raises DwError if nobody or the wrong node answers, or if it does not know this method or this node."""
         async with self._open(node, address) as channel:
             request = pb.TellRequest(address=own.address, incarnation=own.incarnation)
             reply = await call(wire.AddressesStub(channel).Tell, request, seconds=seconds, mutation=False)
@@ -57,7 +57,7 @@ class GrpcTelling:
 
     @asynccontextmanager
     async def _open(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
-        """The kept channel where that leads to `address`, else one for this call only."""
+        """Yields the cached channel if it leads to `address`, or else a temporary one."""
         if node is not None and self._channels.leads_to(node) == address:
             yield self._channels.to(node)
             return
@@ -70,7 +70,7 @@ class _Servicer(wire.AddressesServicer):
         self._whereabouts = whereabouts
         self._clock = clock
         self._last: dict[NodeId, float] = {}
-        """When each node spoke last: members only, and those before control is known here."""
+        """When each node last called. Once the control group's state is known, only members are added."""
 
     async def Tell(self, request: pb.TellRequest, context: Context) -> pb.TellReply:
         caller = peer_of(context).node_id
@@ -96,7 +96,7 @@ class _Servicer(wire.AddressesServicer):
 
 
 def _hint(node: NodeId, address: str, incarnation: int) -> Hint:
-    """Raises InvalidArgument for what no node says."""
+    """Raises InvalidArgument for values that no correct node sends."""
     if not (0 < node < 1 << ID_BITS and is_address(address) and 0 < incarnation <= INCARNATION_MAX):
         raise InvalidArgument("addresses.malformed", f"no address of a node: {address[:ADDRESS_CHARS_MAX]!r}")
     return Hint(node=node, address=address, incarnation=incarnation)

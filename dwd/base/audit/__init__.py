@@ -1,1 +1,1 @@
-"""The values of the audit trail and their bytes, which the daemon and the offline verifier share."""
+"""The values of the audit log and their encodings, which the daemon and the offline verifier share."""

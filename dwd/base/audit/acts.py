@@ -1,11 +1,11 @@
-"""An act is what somebody did or tried, as the door that saw it tells it. This module gives it one form in bytes.
+"""Encodes audit events. An event is what somebody did or tried, as reported by the API that served the request.
 
     u8 version = 1 | u64 at_ms | 16 x u16 length | 16 texts in UTF-8          numbers are big-endian
 
-The texts are the fields of `Act` from `kind` on, in their order.
+The texts are the fields of `AuditEvent` from `kind` on, in their order.
 
-Invariant: an act has one encoding, and `encode_act(decode_act(body)) == body`.
-Hazard: nothing here looks for secrets. Whoever makes an act leaves them out, and the contents of objects too.
+Invariant: an event has one encoding, and `encode_event(decode_event(body)) == body`.
+Hazard: nothing here looks for secrets. The caller must leave out secrets and the contents of objects.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ TEXT_BYTES_MAX = 24_576
 
 class Kind(StrEnum):
     ADMIN = "admin"
-    """An administrative act, also a change of a bucket or its policy through S3."""
+    """An administrative action, including a change of a bucket or its policy through S3."""
     SIGN_IN = "sign-in"
     KEY_USE = "key-use"
     READ = "read"
     WRITE = "write"
     SYSTEM = "system"
-    """What the cluster did by itself: a lockout, a self-test, a note about lost acts."""
+    """What the cluster did by itself: a lockout, a self-test, a note about lost events."""
 
 
 class Outcome(StrEnum):
@@ -43,12 +43,12 @@ class Outcome(StrEnum):
     """The caller was not known, or was not allowed."""
     FAILED = "failed"
     BEGUN = "begun"
-    """The act was allowed and is about to be done. A later record with the same request id tells its end."""
+    """The action was allowed and is about to run. A later record with the same request id gives its outcome."""
 
 
 @passing
 class Act:
-    """A field that does not apply is empty."""
+    """One action or attempt. A field that does not apply is empty."""
 
     at_ms: int
     """Unix milliseconds, by the clock of the node that saw it."""
@@ -86,9 +86,9 @@ _free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _MADE_HER
 
 
 def encode_act(act: Act) -> bytes:
-    """Returns the canonical bytes. What is no valid Unicode is written with backslashes.
+    """Returns the canonical bytes. Invalid Unicode is escaped with backslashes.
 
-    Card numbers are masked, for nothing can ever be taken out of the trail.
+    Card numbers are masked, because nothing can ever be removed from the audit log.
     """
     texts = _texts(act)
     free = "\n".join(_free_texts(act))
@@ -105,7 +105,7 @@ def encode_act(act: Act) -> bytes:
 
 
 def decode_act(body: bytes) -> Act:
-    """Raises Corrupt for whatever `encode_act` cannot have made."""
+    """Raises Corrupt for bytes that `encode_event` cannot have produced."""
     at_ms, (kind, outcome, *texts) = split_act(body)
     try:
         rest = dict(zip(TEXT_FIELDS[2:], texts, strict=True))
@@ -115,7 +115,7 @@ def decode_act(body: bytes) -> Act:
 
 
 def split_act(body: bytes) -> tuple[int, list[str]]:
-    """Returns an act's time, and its texts in the order of `TEXT_FIELDS`. Raises Corrupt."""
+    """Returns an event's time, and its texts in the order of `TEXT_FIELDS`. Raises Corrupt."""
     try:
         version, at_ms, *lengths = ACT_HEAD.unpack_from(body)
         ends = list(accumulate(lengths, initial=ACT_HEAD.size))

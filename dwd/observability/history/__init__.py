@@ -1,1 +1,1 @@
-"""The history of metrics: each node keeps its own series, and a query is answered from those of all nodes."""
+"""The built-in time-series database. Each node stores its own metrics, and a query merges those of all nodes."""

@@ -1,4 +1,4 @@
-"""Chunks and samples as bytes.
+"""Encodes chunks and samples as bytes.
 
 chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
 JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]

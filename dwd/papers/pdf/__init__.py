@@ -1,1 +1,1 @@
-"""Sets text of any script in a PDF."""
+"""Typesets text of any script in a PDF."""

@@ -22,8 +22,8 @@ RIGHT_MS = 250.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Opinion:
-    """`distance_ms` is positive for an own clock that is ahead. `off`: so far that no error explains it. `right`: so
-    near, to the median of the others too, that no error hides it.
+    """The skew of the local clock. `distance_ms` is positive if it is ahead. It is `off` if no measurement error
+    explains the distance, and `right` if it is so near, also to the others' median, that no error could hide a skew.
     """
 
     distance_ms: float

@@ -1,27 +1,27 @@
-"""A log whose last batch was cut: had it been synced, and so acknowledged? It cannot tell.
+"""Handles an unverified log tail: recovery truncated the last batch, which may have been synced and acknowledged.
 
-A replica in doubt may lack entries it acknowledged. It cannot lack a vote: votes are spoken of only after their second
-write (`outbox.py`). Until the doubt is over it takes entries and acknowledges none, confirms no round of reads, and
-says in its votes that they are doubtful. It is over when
+Such a replica may lack entries that it acknowledged. It cannot lack a vote, because a vote is sent only after its
+second write (`outbox.py`). Until its tail is verified, it accepts entries but acknowledges none, confirms no round of
+reads, and marks its votes as `doubtful`. The tail is verified in one of three ways:
 
-a. **a leader vouches**: it asked (ReadRequest.doubtful) after its start, the leader forgot its old acknowledgements,
-   noted its own last index, and had its leadership confirmed by a majority in a round begun afterwards, in which
-   doubtful replicas do not count; and its log then matches the leader's up to the noted index. What it acknowledged to
-   this leader is at or below that index; a leader of a later term that it could have acknowledged to was elected by
-   a majority, which the confirming majority meets in a replica that would have refused;
-b. **its vote was counted**: it granted its vote in this term for the first time since its start, and the leader says
-   (ReadReply refused, with an index) that this vote was among those it won with. So the leader was elected after
-   the start, by the rule below, and had by then everything that was ever committed;
-c. it leads.
+a. **A leader confirms it.** The replica asks after its start (ReadRequest.doubtful). The leader forgets the replica's
+   old acknowledgements, notes its own last index, and has a majority confirm its leadership in a later round, in which
+   unverified replicas do not count. The replica's log must then match the leader's up to the noted index. All that it
+   acknowledged to this leader is at or below that index. Any leader of a later term was elected by a majority, which
+   shares a replica with the confirming majority, and that replica would have refused.
+b. **Its vote was counted.** It first granted its vote in this term after its start, and the leader reports (ReadReply
+   refused, with an index) that this vote was among those it won with. So the leader was elected after the start, by
+   the rule below, and then had every entry that was ever committed.
+c. It becomes leader.
 
-**Doubtful votes.** A candidate wins with a majority of votes free of doubt, which meet every commit in a log that still
-has it, or with the votes of *all* voters: then its log is at least as up-to-date as every log there is, and what no
-log has cannot be saved by waiting. So a whole cluster that loses power comes back by itself once all its voters are
-back; with a quorum in doubt and a voter missing it waits, and `NodeStatus.tail_doubt` says why. If that voter is gone
-for good an operator's recovery plan has one replica go on under a new id with what it has
-(`dwd.raft.quorum_loss.reseat`), which is a new log without doubt.
+**Doubtful votes.** A candidate wins with a majority of verified votes, since each commit is still in one of their logs.
+  It also wins with the votes of *all* voters: its log is then at least as up-to-date as any, and waiting cannot recover
+  what no log has. So after a power loss a cluster recovers by itself once all voters are back. With an unverified
+  quorum and a missing voter it waits, and `NodeStatus.tail_doubt` says why. If that voter is gone for good, an
+  operator's recovery plan continues one replica under a new id (`dwd.raft.quorum_loss.sole_voter`), with a new,
+  verified log.
 
-Hazard: the shell has to remember the doubt across restarts until it saw `Effects.tail_confirmed`.
+Hazard: the host must remember the unverified tail across restarts, until it sees `Effects.tail_confirmed`.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ READ_ID_BITS = 62
 
 
 def settle(state: State) -> None:
-    """End the doubt, if there was one."""
+    """Marks the tail as verified."""
     if state.doubt is not None:
         state.doubt = None
         state.outbox.tail_confirmed = True
 
 
 def term_changed(state: State) -> None:
-    """Forget what a leader of an earlier term said: it does not count in this one."""
+    """Forgets the answer of an earlier term's leader, which does not count in this term."""
     if state.doubt is not None:
         state.doubt.request = None
         state.doubt.confirm_at = None
 
 
 def acknowledge(state: State, match: LogIndex) -> None:
-    """Tell the feeder that the log equals the leader's up to `match`, once that is durable; in doubt only how far."""
+    """Acknowledges the log up to `match` once that is durable. An unverified replica only reports its position."""
     state.verified = LogIndex(max(state.verified, match))
     if state.doubt is not None:
         _check(state)
@@ -74,7 +74,7 @@ def _check(state: State) -> None:
 
 
 def ask_leader(state: State) -> None:
-    """Ask the leader to vouch; asked again now and then, since messages get lost. Called on each tick and heartbeat."""
+    """Asks the leader to confirm the tail, and retries since messages get lost. Runs on each tick and heartbeat."""
     doubt = state.doubt
     if doubt is None or state.role is not Role.FOLLOWER or state.leader == NO_REPLICA:
         return
@@ -88,7 +88,7 @@ def ask_leader(state: State) -> None:
 
 
 def receive_answer(state: State, reply: ReadReply) -> bool:
-    """Whether `reply` was the answer to our doubt."""
+    """Returns whether `reply` answered the request to confirm the tail."""
     doubt = state.doubt
     if doubt is None or doubt.request != reply.read:
         return False

@@ -195,7 +195,7 @@ def tally(state: State) -> None:
 
 
 def _is_won(state: State, half: Half) -> bool:
-    """Whether the votes win this half: by a majority free of doubt, or by all voters (`doubt.py`)."""
+    """Whether the votes win this half: by a majority free of doubt, or by all voters (`unverified_tail`)."""
     granted = [vote for vote in state.votes.values() if vote.granted and vote.source in half]
     trusted = sum(1 for vote in granted if not vote.doubtful)
     return bool(half) and (trusted >= majority(len(half)) or len(granted) == len(half))

@@ -1,4 +1,4 @@
-"""Which committed entries the state machine gets, and what may be forgotten once it has applied them."""
+"""Selects the committed entries for the state machine, and frees them once they are applied."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import Entry
 
 APPLY_ENTRIES_MAX = 4096
-"""Handed out at a time."""
+"""The most entries in one batch for the state machine."""
 
 
 def may_hand_out(state: State) -> bool:
-    """Whether committed entries that are durable here wait, and the state machine keeps up."""
+    """Returns whether committed, locally durable entries are waiting, and the state machine keeps up."""
     ready = min(state.commit, state.log.stable)
     return state.handed < ready and state.handed_bytes < state.options.apply_bytes_max
 
 
 def hand_out(state: State) -> tuple[Entry, ...]:
-    """Take the next committed entries to apply. Only what is durable here is ever applied."""
+    """Returns the next committed entries to apply. Only locally durable entries are ever applied."""
     if not may_hand_out(state):
         return ()
     ready = min(state.commit, state.log.stable)
@@ -35,7 +35,7 @@ def hand_out(state: State) -> tuple[Entry, ...]:
 
 
 def applied(state: State, index: LogIndex) -> None:
-    """Note that the state machine is at `index`: memory for entries it no longer needs can go."""
+    """Notes that the state machine has reached `index`, and frees the entries that it no longer needs."""
     if index > state.handed:
         raise InvariantViolation("applied what was never handed out", index=index, handed=state.handed)
     if index <= state.applied:

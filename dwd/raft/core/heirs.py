@@ -1,7 +1,7 @@
-"""Who could lead in this leader's place.
+"""Finds the voters that could take over from this leader.
 
-Whoever chooses a successor chooses among `heirs`: a node that stops, a disk that is slow, a leader that has no vote any
-more, one that leads only for others, a voter of higher priority.
+Every choice of a new leader uses `successors`: on shutdown, for a slow disk, for a leader that has lost its vote or
+only stands in for others, and for a voter of higher priority.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from dwd.raft.core.types import Member, MemberRole
 
 
 def may_lead(state: State, member: Member) -> bool:
-    """Whether it is a voter with data that stays a voter, of a priority above 0."""
+    """Returns whether the member is a voter with data, remains a voter, and has a priority above 0."""
     return member.role is MemberRole.VOTER and member.priority > 0 and member.replica in state.configurations.halves[0]
 
 
 def heirs(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
-    """Yield the voters that may lead, answer, and are reached by the log. `reluctant`: also those that would rather not
-    lead.
+    """Yields the voters that may lead, respond, and can catch up from the log. `reluctant` includes those that prefer
+    not to lead.
     """
     for member in state.configuration.members:
         progress = state.progress.get(member.replica)
@@ -36,5 +36,5 @@ def heirs(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Pr
 
 
 def furthest(found: Iterator[tuple[Member, Progress]]) -> Member | None:
-    """Choose whose log reaches furthest, of those the highest priority: it takes over soonest."""
+    """Returns the member that can take over soonest: the one with the longest log, then the highest priority."""
     return max(found, key=lambda heir: (heir[1].match, heir[0].priority, heir[0].replica), default=(None, None))[0]

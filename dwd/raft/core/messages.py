@@ -36,7 +36,7 @@ class VoteReply:
     pre: bool
     granted: bool
     doubtful: bool = False
-    """The voter's log lost its tail and may lack what it acknowledged: see `doubt.py` for how such a vote counts."""
+    """The voter's log lost its tail and may lack what it acknowledged. `unverified_tail` says how its vote counts."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

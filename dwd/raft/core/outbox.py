@@ -2,7 +2,7 @@
 
 A vote and a candidacy are written twice, in two batches of the log, before they are spoken of: the log's recovery may
 have to cut its last batch without knowing whether it had been synced, and what can be cut there
-must never be a promise somebody counts on. Acknowledged entries can be fetched again; a vote cannot (`doubt.py`).
+must never be a promise others rely on. Acknowledged entries can be fetched again; a vote cannot (`unverified_tail`).
 """
 
 from __future__ import annotations

@@ -1,14 +1,12 @@
-"""When a group may rest without heartbeats, and what a replica must relearn when it goes on.
+"""Decides when a group may quiesce, which stops its heartbeats, and resets a replica's timers when it wakes.
 
-A leader may rest once nothing is under way and everybody who is not known to be away has all of the log and has
-applied it: whoever is left behind would have nobody to notice it by. A follower agrees only from exactly that position.
-While it rests the shell does not call `tick`: a leader's word that it lives is then the shell's to hear
-(`dwd.raft.host.hibernation`).
+A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log.
+Otherwise nobody would notice a lagging member. A follower agrees only at exactly that position. The host does not call
+`tick` on a quiescent group, and watches the leader's liveness itself (`dwd.raft.host.hibernation`).
 
 Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
 on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.
-Hazard: nothing that counts ticks may be believed across a rest: leases, check-quorum, a read's patience. `woken` ends
-them all.
+Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `woken` ends them all.
 """
 
 from __future__ import annotations
@@ -24,8 +22,8 @@ from dwd.raft.core.types import Role
 
 
 def may_rest(state: State, away: Collection[ReplicaId]) -> bool:
-    """Whether this leader may ask the others to rest. `away`: members on nodes known to be dead, whose return the shell
-    will notice; the rest must be a quorum.
+    """Returns whether this leader may ask the others to quiesce. `away` holds the members on nodes known to be down,
+    whose return the host will notice. The others must form a quorum.
     """
     last = state.log.last_index
     reads = state.leader_reads
@@ -50,7 +48,7 @@ def may_rest(state: State, away: Collection[ReplicaId]) -> bool:
 
 
 def may_rest_behind(state: State, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
-    """Whether this follower or learner stands where its leader says that everybody does."""
+    """Returns whether this follower or learner is at the position that its leader names."""
     return (
         state.role is Role.FOLLOWER
         and state.leader == leader
@@ -64,7 +62,7 @@ def may_rest_behind(state: State, leader: ReplicaId, term: Term, index: LogIndex
 
 
 def _settled(state: State) -> bool:
-    """Whether all of the log is durable, committed and applied, and nothing waits to be done."""
+    """Returns whether the whole log is durable, committed and applied, and no work is pending."""
     last = state.log.last_index
     return (
         state.commit == last
@@ -77,8 +75,8 @@ def _settled(state: State) -> bool:
 
 
 def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
-    """Let ticks go on. A leader speaks at the next one, and a new period of check-quorum begins, with those `alive`
-    whose nodes were heard of lately; a follower has not heard of its leader for `silent_ticks`.
+    """Resumes ticks. A leader sends heartbeats at the next one, and starts a check-quorum period in which the `alive`
+    members count as heard. A follower takes its leader as silent for `silent_ticks`.
     """
     timers = state.timers
     if state.role is Role.LEADER:
@@ -95,5 +93,5 @@ def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> N
 
 
 def forget_entries(state: State) -> None:
-    """Give the memory of entries back; who needs them is served from the log store."""
+    """Frees the cached entries. They are read from the log store when needed."""
     state.log.evict(state.applied, 0)

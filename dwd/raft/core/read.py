@@ -62,7 +62,7 @@ def _refuse(state: State, reads: Iterable[WaitingRead], error: DwError) -> None:
 
 
 def receive_read_request(state: State, request: ReadRequest) -> None:
-    """Begin a read for a follower or learner; one in doubt about its tail asks to be vouched for (`doubt.py`)."""
+    """Begins a read for a follower or learner, or the confirmation of its log (`unverified_tail`)."""
     if state.role is not Role.LEADER or request.source not in state.progress:
         _receive_elsewhere(state, request)
         return

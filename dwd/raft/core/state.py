@@ -34,7 +34,7 @@ from dwd.raft.core.waiting_reads import LeaderReads, PeerReads
 
 @dataclass(slots=True)
 class TailDoubt:
-    """What is known while the log may lack what this replica acknowledged; see `doubt.py`."""
+    """The state kept while the log may lack entries that this replica acknowledged. See `unverified_tail.py`."""
 
     voted_term: Term = ZERO_TERM
     """The last term in which a vote was granted for the first time since this start."""

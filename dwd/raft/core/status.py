@@ -58,7 +58,7 @@ class NodeStatus:
     """The configuration in force is not committed yet: no other change is taken."""
     tail_doubt: bool
     """The log lost its tail: the votes of this replica count only beside those of all voters, and it acknowledges
-    nothing until a leader has confirmed its log. A group where this lasts has lost its quorum: see `doubt.py`."""
+    nothing until a leader has confirmed its log. A group where this lasts has lost its quorum (`unverified_tail`)."""
     uncommitted_bytes: int
     witness: bool
     held: LogIndex

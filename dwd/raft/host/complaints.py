@@ -1,6 +1,6 @@
-"""Messages that were refused: each counted, and of each kind a line in the log at most once a minute.
+"""Counts rejected messages, and logs each kind at most once a minute.
 
-Whoever sends nonsense, or speaks for others, may do so often; neither the log nor the disk below it is to pay for that.
+A peer that sends invalid or forged messages may send many. They must not flood the log or its disk.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NO_REPLICA_HERE = "no_replica_here"
 
 
 class Complaints:
-    """One a host. Reasons are few and named in the code, so nothing here grows."""
+    """Each host has one. The reasons are a small fixed set, so its memory is bounded."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -1,9 +1,8 @@
-"""Whether this node's log disk is slow, measured against a limit and against the disks of its peers.
+"""Detects a slow log disk, by comparing its latency with a limit and with the disks of its peers.
 
-Judged about once a second over the writes of the last `WINDOW_SECONDS`. A single hiccup proves nothing: at least
-`BAD_WRITES_MIN` writes must have been that slow, for `LOOKS_TO_SLOW` looks on end, and somebody else must be twice as
-fast, or there is nobody better to lead. A disk counts as sound again only after `LOOKS_TO_SOUND` good looks, so that
-leadership does not go to and fro.
+A check runs about once a second over the writes of the last `WINDOW_SECONDS`. One spike is not enough: at least
+`BAD_WRITES_MIN` writes must be slow in `LOOKS_TO_SLOW` consecutive checks. A peer must also be twice as fast, or there
+is no better leader. A disk is healthy again only after `LOOKS_TO_SOUND` good checks, so that leadership does not flap.
 """
 
 from __future__ import annotations
@@ -19,45 +18,45 @@ SAMPLES_MAX = 2_048
 SAMPLES_MIN = 16
 BAD_WRITES_MIN = 3
 HEARD_SECONDS = 5.0
-"""What a peer said longer ago tells nothing any more."""
+"""Older reports of peers are ignored."""
 LOOKS_TO_SLOW = 5
 LOOKS_TO_SOUND = 30
 PEERS_FACTOR = 5.0
-"""So many times slower than the median of its peers a disk is slow whatever the limit,"""
+"""A disk this many times slower than the median of its peers is slow, whatever the limit."""
 PEERS_FLOOR_SECONDS = 0.1
-"""if its writes take at least so long."""
+"""`PEERS_FACTOR` applies only to writes that take at least this long."""
 BETTER_FACTOR = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiskStatus:
-    """`sync_seconds`: the 99th percentile of writes of the log until they are durable; None when there were few."""
+    """`sync_seconds` is the 99th percentile latency of durable log writes, or None if there were too few."""
 
     sync_seconds: float | None
     slow: bool
 
 
 class DiskPace:
-    """`limit_seconds` 0: never slow."""
+    """Tracks the log disk's latency. With a `limit_seconds` of 0, the disk never counts as slow."""
 
     def __init__(self, *, limit_seconds: float) -> None:
         self._limit = limit_seconds
         self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
         self._peers: dict[NodeId, tuple[float, float]] = {}
         self._looks = 0
-        """On end that speak against the present verdict."""
+        """The number of consecutive checks that contradict the current status."""
         self.slow = False
 
     def note(self, seconds: float, now: float) -> None:
-        """A write of the log took so long."""
+        """Records the latency of one log write."""
         self._samples.append((now, seconds))
 
     def heard(self, node: NodeId, seconds: float, now: float) -> None:
-        """What a peer's writes take."""
+        """Records the latency that a peer reports."""
         self._peers[node] = (now, seconds)
 
     def sync_seconds(self, now: float) -> float | None:
-        """The 99th percentile, but never fewer than BAD_WRITES_MIN writes were slower."""
+        """Returns the 99th percentile, lowered until at least BAD_WRITES_MIN writes were that slow."""
         while self._samples and self._samples[0][0] < now - WINDOW_SECONDS:
             self._samples.popleft()
         count = len(self._samples)
@@ -67,7 +66,7 @@ class DiskPace:
         return ordered[count - max(BAD_WRITES_MIN, -(-count // 100))]
 
     def judge(self, now: float) -> bool:
-        """Whether the verdict changed."""
+        """Runs one check, and returns whether the status changed."""
         own = self.sync_seconds(now)
         self._peers = {node: known for node, known in self._peers.items() if known[0] >= now - HEARD_SECONDS}
         peers = [seconds for _, seconds in self._peers.values()]

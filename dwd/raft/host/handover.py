@@ -1,10 +1,9 @@
-"""Waiting for leadership to arrive somewhere else. Whoever asked for a transfer learns who leads then, or that nobody
-took over in time and this node leads on.
+"""Waits for a leadership transfer. The caller learns the new leader, or that it timed out and this node still leads.
 
-A leader whose process stood still knows of no voter that answers until the next heartbeat: who is wished for gets
-PATIENCE_TICKS to be heard from before the wish is refused.
+A leader whose process was paused knows of no responsive voter until the next heartbeat. So the target gets
+PATIENCE_TICKS to respond before the request is refused.
 
-Source: Ongaro's thesis, 3.10. The core gives a transfer up by itself; here is only who waits for it.
+Source: Ongaro's thesis, 3.10. The core aborts a transfer by itself. This module only tracks the callers that wait.
 """
 
 from __future__ import annotations

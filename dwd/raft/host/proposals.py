@@ -1,4 +1,4 @@
-"""Proposals between their caller and their fate.
+"""Tracks each proposal from its submission to its outcome.
 
 A proposal is `waiting` until the loop hands it to the core, `handed` until the core accepts or refuses it, `placed`
 at an index of the log until that index is applied. Only from `placed` on may it take effect.
@@ -32,7 +32,7 @@ ROUND_BYTES = 256 * KIB
 
 
 class Proposal:
-    """One caller's wish."""
+    """One caller's command or configuration change."""
 
     __slots__ = ("deadline", "future", "id", "term", "wish")
 

@@ -1,4 +1,4 @@
-"""What other nodes may ask of this one: the host's side of the transport."""
+"""Handles the messages and requests that the transport receives from other nodes."""
 
 from __future__ import annotations
 

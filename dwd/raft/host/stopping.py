@@ -1,8 +1,8 @@
-"""A node that is about to stop hands the groups it leads to others first, so that nobody waits for an election.
+"""Transfers this node's leaderships before it stops, so that nobody waits for an election.
 
-Bounded: what has not moved in time is left to the election that follows when the streams break. Meanwhile the node
-says in its answers to heartbeats that it does not want to lead, so two nodes that stop together hand nothing to each
-other, and nobody of higher priority gets back what it gave away.
+The time is bounded: a group that has not moved by then holds an election when the streams break. Meanwhile the node
+declines leadership in its heartbeat replies. So two nodes that stop together transfer nothing to each other, and a node
+of higher priority does not get its groups back.
 
 Source: Ongaro's thesis 3.10.
 """
@@ -24,7 +24,7 @@ from dwd.raft.telemetry import HANDED_OVER
 _log = structlog.get_logger("dwd.raft")
 
 Transfer = Callable[[GroupId, float], Awaitable[NodeId]]
-"""Hand a group led here to whoever is fit, until a deadline."""
+"""Transfers a group's leadership to any suitable voter, within a deadline."""
 
 
 async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, seconds: float) -> None:

@@ -1,4 +1,4 @@
-"""Takes one proposal to the leader's replica here, and measures how it fares."""
+"""Submits one proposal to the local leader replica, and records its metrics and spans."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dwd.raft.telemetry import COMMIT_SECONDS, PROPOSALS_FAILED
 async def submit(
     replica: Replica, wish: Wish, deadline: float, *, engine: Engine, persister: Persister, clock: Clock
 ) -> Applied:
-    """Returns once the wish is applied. Raises as `Host.propose` does."""
+    """Returns once the proposal is applied. Raises whatever `Host.propose` raises."""
     group, began = replica.group, clock.monotonic()
     if replica.soft.role is not Role.LEADER:
         raise NotLeader(

@@ -1,4 +1,4 @@
-"""What a replica needs of its host, in one value."""
+"""Holds everything that a replica needs from its host."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from dwd.raft.transport import Nap, NapReply, Transport
 
 
 class Spawn(Protocol):
-    """Background work for a group: an error in it stops that group on this node, a StorageFailed the node."""
+    """Starts background work for a group. An error stops the group on this node, and StorageFailed stops the node."""
 
     def __call__(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None: ...
 
@@ -33,11 +33,11 @@ class Surroundings:
     guard: ClockGuard
     """What time goes into the log, and whether a wrong clock keeps this node from leading."""
     pace: DiskPace
-    """How fast the log's disk is: on a slow one replicas stand late."""
+    """The latency of the log disk. Replicas on a slow disk campaign late."""
     departing: Callable[[], bool]
-    """This node is about to stop: it takes no leadership any more."""
+    """Whether this node is about to stop, and so accepts no leadership."""
     standing_back: Callable[[], bool]
-    """This node is failed over: its replicas stand late, as on a slow disk."""
+    """Whether this node is failed over. Its replicas then campaign late, as on a slow disk."""
     options: HostOptions
     complaints: Complaints
     log: LogStore
@@ -45,10 +45,10 @@ class Surroundings:
     transport: Transport
     spawn: Spawn
     nap: Callable[[GroupId, NodeId, Nap | NapReply], None]
-    """A member is asked to rest, or answers (`dwd.raft.host.hibernation`)."""
+    """Handles a request to quiesce, or the reply to one (`dwd.raft.host.hibernation`)."""
     stir: Callable[[GroupId], None]
-    """The group has something to do: pump it at the loop's next turn."""
+    """Schedules the group for the engine's next turn."""
     fail: Callable[[GroupId, BaseException], None]
-    """The group's replica is broken: stop it on this node."""
+    """Stops the group's broken replica on this node."""
     fetch_snapshot: Callable[[GroupId, SnapshotOffer], None]
-    """Start or replace the transfer of an offer; its end is told to the replica."""
+    """Starts or replaces the transfer of an offered snapshot. The replica is notified when it ends."""

@@ -1,11 +1,10 @@
-"""Opening the Raft log: recover, write down what is in doubt, cut, go on.
+"""Opens the Raft log: replays it, records which tails are unverified, and truncates the torn batch.
 
-The order matters. What is in doubt is made durable first, in the opening of a new segment that begins with the number
-of the batch to be cut; only then is the bad batch, the evidence, cut away. A crash between the two finds both.
+The order matters. The unverified tails are made durable first, at the start of a new segment that begins with the torn
+batch's number. Only then is that batch, the evidence, truncated. After a crash in between, both are found.
 
-Hazard: after a failed sync the kernel may show bytes the device never got, until they leave the page cache. A node that
-stopped for that reason and is started again on the same boot believes what it reads; a device that fails syncs should
-be replaced.
+Hazard: after a failed sync, the page cache may show bytes that never reached the device. A node that stopped for this
+reason and restarts without a reboot trusts those bytes. Replace a device that fails syncs.
 """
 
 from __future__ import annotations
@@ -43,8 +42,8 @@ class Opened:
 
 
 def open_log(files: Files, directory: Path, rng: Rng, segment_bytes: int, *, distrusted: bool = False) -> Opened:
-    """Blocking. `distrusted`: every group comes back in doubt about its tail, and that is durable on return.
-    Raises Corrupt, VersionRefused, StorageFailed.
+    """Opens the log, and blocks meanwhile. With `distrusted`, every group's tail is durably marked as unverified.
+    Raises Corrupt, VersionRefused or StorageFailed.
     """
     files.make_directory(directory)
     paths = {n: directory / name for name in files.list(directory) if (n := parse_segment_name(name)) is not None}

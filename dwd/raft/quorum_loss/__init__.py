@@ -1,1 +1,1 @@
-"""When a majority of a group's voters is gone for good: what survives is chosen, made whole, and fenced off."""
+"""Recovers a group that has lost its quorum for good: rebuilds it from a survivor, and fences the old members."""

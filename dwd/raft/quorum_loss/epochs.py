@@ -44,7 +44,7 @@ _log = structlog.get_logger("dwd.raft")
 
 
 class Verdict(Enum):
-    """What to do with something said under another epoch."""
+    """What to do with a message, given its recovery epoch."""
 
     ACCEPT = "accept"
     REFUSE_OLD = "refuse_old"

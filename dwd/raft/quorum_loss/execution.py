@@ -1,7 +1,7 @@
-"""One node's part in a recovery: say what is here, write the order down, carry it out.
+"""Runs one node's part of a recovery: reports its replicas, persists the `RecoveryOrder`, and executes it.
 
-An order is written down on every survivor before any of them acts on it, so whoever is interrupted, or hears another
-speak under the new epoch first, goes on by itself. Each step may be repeated.
+Every survivor persists the order before any executes it. So a node that is interrupted, or that first receives a
+message of the new epoch, continues by itself. Each step is idempotent.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _log = structlog.get_logger("dwd.raft")
 
 
 class Reseating(Protocol):
-    """What is asked of `dwd.raft.host.host.Host`."""
+    """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
 
     def groups(self) -> tuple[GroupId, ...]: ...
 

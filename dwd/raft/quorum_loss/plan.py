@@ -31,7 +31,7 @@ EPOCH_CHANCE_BITS = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Seat:
-    """A member of a group: where, under which id, and whether it votes."""
+    """A member of a group: its node, its replica id, and whether it votes."""
 
     node: NodeId
     replica: ReplicaId
@@ -230,7 +230,7 @@ class Installation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What every survivor writes down before any of them acts: whoever has it can go on with it alone."""
+    """The instructions that every survivor persists before any acts. They are enough for a node to continue alone."""
 
     epoch: int
     plan: RecoveryPlan

@@ -1,11 +1,11 @@
-"""Making one replica its group's only voter, under a new id: outside of the protocol, durable at every step.
+"""Makes one replica its group's only voter, under a new id. This bypasses the protocol, and each step is durable.
 
-The state machine comes first, since it is the one thing that knows its own position: all that the log holds is applied
-(it is to count as committed now), then one CONFIGURATION entry that names the new voter alone, and that is made
-durable. Then one write empties the log to that position under the new id. A crash before it leaves a replica of the
-old id whose configuration does not name it: it does nothing, and the same work done again ends it.
+The state machine goes first, because only it knows its own position. The whole log now counts as committed and is
+applied, followed by a CONFIGURATION entry with only the new voter, and the result is synced. Then one write empties the
+log to that position under the new id. A crash before that write leaves a replica with the old id that is not in its own
+configuration. It stays idle, and running the procedure again completes it.
 
-Hazard: never while another majority of the group lives. The plan says whether one may (`plan.py`).
+Hazard: this must never run while another majority of the group is alive. `plan.py` says whether one may be.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ CHECKPOINT_PAUSE_SECONDS = 0.1
 async def settle(
     machine: StateMachine, lane: Lane, log: LogStore, *, group: GroupId, last: LogIndex, voter: Member, term: Term
 ) -> LogWrite:
-    """Bring the machine to the end of the log and the new configuration, durably; the write that empties the log to
-    it. Raises Conflict (the log is not what it was), Busy (a long reader keeps the state from becoming durable).
+    """Durably applies the log and the new configuration, and returns the write that empties the log. Raises Conflict if
+    the log has changed, and Busy if a long read keeps the state from becoming durable.
     """
     configuration = Configuration(members=(voter,))
     position = await lane.submit(machine.position)

@@ -1,1 +1,1 @@
-"""The wire of Raft: conversion, streams between nodes, the admin service of replicas."""
+"""Raft over gRPC: message encoding, streams between nodes, and the service that creates and drops replicas."""

@@ -1,4 +1,4 @@
-"""Notices a node whose frames have come steadily and now stay away, before a connection times out."""
+"""Detects that a node's steady flow of frames has stopped, before its connection times out."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ SILENT_LOOKS = 2
 
 
 class Hearing:
-    """`changed` is called when a silence begins and ends. Looks are counted, so a pause of this process is none."""
+    """Calls `changed` when a silence begins or ends. It counts polls, so a pause of this process is not a silence."""
 
     def __init__(self, changed: Callable[[NodeId], None]) -> None:
         self._changed = changed
         self._missed: set[NodeId] = set()
         self.gaps = Gaps()
         self.heard: set[NodeId] = set()
-        """The nodes that a frame has come from since the last look."""
+        """The nodes that have sent a frame since the last poll."""
         self._looks: dict[NodeId, tuple[int, int]] = {}
-        """How steadily frames of the node have come, and how many looks have found none since. Slow beats never count
-        as steady.
+        """How steadily each node's frames have arrived, and how many polls have found none since. Slow heartbeats never
+        count as steady.
         """
 
     async def run(self) -> None:

@@ -1,11 +1,10 @@
-"""Messages of consensus to one node, of one kind: bounded, in order, each at most once, for raft sends again.
+"""Sends one kind of Raft message to one node: bounded, in order, and at most once, because Raft retransmits.
 
-An Append without entries only tells how far the commit has come, which the next one with entries, the next heartbeat
-and every answer to a read tell too: it waits `NEWS_SECONDS` for one of them to make it superfluous. Under load that
-is half of all messages of a commit.
+An empty Append carries only the commit index, which the next Append, heartbeat or read reply carries too. So it waits
+`NEWS_SECONDS` for one of them to replace it. Under load this saves half of the messages of a commit.
 
-Any frame shows that this node lives. So a Beat that follows other parcels waits to ride with the next ones; if none
-come, the next Beat goes in its place.
+Any frame shows that this node is alive. So a Beat that follows other messages waits to share a frame with the next
+ones. If none come, the next Beat is sent instead.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ if LIMITS.bundle_bytes + APPEND_BYTES_MAX > MESSAGE_BYTES_MAX:
 
 
 class PeerLane:
-    """`on_broken` is called whenever the stream breaks or cannot be opened. `run` is a task of the owner's."""
+    """Calls `on_broken` whenever the stream breaks or cannot be opened. The owner runs `run` as a task."""
 
     def __init__(
         self,
@@ -80,7 +79,7 @@ class PeerLane:
         """Other parcels were sent since the last Beat."""
 
     def announce(self) -> None:
-        """Send a frame even if there is nothing to say: it tells this node's recovery epoch."""
+        """Sends a frame even if nothing is queued, to announce this node's recovery epoch."""
         self._teller.urge()
 
     def send(self, group: GroupId, parcels: Sequence[Parcel]) -> None:
@@ -108,7 +107,7 @@ class PeerLane:
         return self._teller.queued
 
     async def run(self, tasks: Tasks) -> None:
-        """Keep the stream open while there is something to say. Runs until it is cancelled."""
+        """Keeps the stream open while there is something to send. Runs until it is cancelled."""
         await self._teller.run(tasks)
 
     def _tell(self, group: GroupId, parcel: Parcel, size: int) -> None:

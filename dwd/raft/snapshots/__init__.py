@@ -1,1 +1,1 @@
-"""Moving whole copies of a state machine from one node to another."""
+"""Transfers snapshots of a state machine from one node to another."""

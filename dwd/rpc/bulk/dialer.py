@@ -1,4 +1,4 @@
-"""The asking end of bulk lanes: fetch a ticket over gRPC, connect, show it. Stay on gRPC where that fails."""
+"""Opens bulk sockets: fetches a ticket over gRPC, connects, and presents it. Falls back to gRPC if that fails."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""One way to exchange messages with another node: many requests share a stream, and none costs a task or a timer.
+"""Multiplexes requests to another node over one stream, without a task or a timer for each request.
 
-`core` knows the rules and no wire: correlation, deadlines, what fits a message, what there is room for both ways, what
-breakage means to whom. Around it, on an event loop: `Asker` (futures for answers, `Links` keeps one alive a peer),
-`Served` (the answering side), `Teller` (one way, in order, dropped when broken). A `Carrier` moves messages, a `Codec`
-gives them their form; both belong to whoever uses the exchange, and the exchange looks into neither.
+`core` holds the rules, without I/O: correlation, deadlines, batching, flow control and failure. On the event loop,
+`RpcClient` sends requests (`Links` keeps one for each peer), and `ServerStream` answers them. `OneWaySender` sends
+messages in order, and drops them if its stream breaks. The user supplies a `Carrier`, which moves messages, and a
+`Codec`, which encodes them. Both are opaque to this package.
 """

@@ -1,7 +1,7 @@
-"""Asking one peer over one stream: a request costs a future and its share of a message, no task and no timer.
+"""Sends requests to one peer over one stream. A request costs a future and part of a message, but no task or timer.
 
-All requests of a turn of the event loop leave in one message. One timer a stream sweeps deadlines. A broken stream
-stays broken: `dwd.rpc.exchange.links` opens the next.
+All requests of one turn of the event loop leave in one message. One timer per stream checks deadlines. A broken stream
+stays broken, and `dwd.rpc.exchange.links` opens the next.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ A = TypeVar("A")
 T = TypeVar("T")
 
 STALL_SECONDS = 10.0
-"""A peer that takes nothing for this long is treated as gone."""
+"""A peer that reads nothing for this long is treated as gone."""
 SWEEP_SECONDS_MIN = 0.01
-"""Between two sweeps of a stream; a deadline is noticed that much late."""
+"""The shortest interval between two checks of deadlines. A deadline may be noticed this much late."""
 
 Request: TypeAlias = Asked[Q, T, asyncio.Future[A]]
 Unanswered: TypeAlias = Callable[[Request[Q, T, A], DwError], DwError]
@@ -32,11 +32,11 @@ Heard: TypeAlias = Callable[[Request[Q, T, A] | None], None]
 
 
 class Asker(Generic[Q, A, T, Message]):
-    """Owned by one event loop.
+    """The client of one stream. It belongs to one event loop.
 
-    `connect` opens the carrier when `run` begins. `unanswered(request, why)` makes the error of a request that gets no
-    answer, from whether it was `sent` and its `tag`. `heard`, if given, is told of each answer before its caller is;
-    None: an answer that nobody waits for. `pause` gives the seconds for which requests gather after a message.
+    `connect` opens the carrier when `run` begins. `unanswered(request, why)` builds the error for a request without a
+    response, from its `sent` and `tag`. `heard`, if given, sees each response before the caller does, and gets None for
+    one that nobody awaits. `pause` returns the seconds for which requests are batched after a message.
     """
 
     def __init__(
@@ -69,19 +69,17 @@ class Asker(Generic[Q, A, T, Message]):
 
     @property
     def waiting(self) -> Iterable[Request[Q, T, A]]:
-        """The requests without an answer, the oldest first. Those whose callers went away are among them until their
-        answers come.
-        """
+        """The unanswered requests, oldest first. Cancelled ones are included until their responses arrive."""
         return self._core.waiting
 
     def ask(
         self, request: Q, *, size: int, deadline: float, tag: T, answer_bytes: int = 0, purpose: int = 0
     ) -> asyncio.Future[A]:
-        """Queue a request; the future has its answer, or what `unanswered` makes of the lack of one.
+        """Queues a request, and returns a future of its response or of the error that `unanswered` builds.
 
-        `size` and `answer_bytes` (of the request, and reserved for its answer) are what the window counts. Cancelling
-        the future is allowed: what was not sent then never is. Raises Busy, DeadlineExceeded, InvalidArgument,
-        Unavailable: nothing was queued.
+        The window counts the request's `size` and the `answer_bytes` reserved for its response. If the future is
+        cancelled, an unsent request is never sent. Raises Busy, DeadlineExceeded, InvalidArgument or Unavailable
+        without queueing anything.
         """
         future: asyncio.Future[A] = self._loop.create_future()
         now = self._clock.monotonic()
@@ -106,17 +104,17 @@ class Asker(Generic[Q, A, T, Message]):
         return self._silent_looks
 
     def give_up(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
-        """Fail the requests for which `chosen` holds."""
+        """Fails the requests for which `chosen` returns true."""
         self._fail(self._core.give_up(chosen), why)
         self._end_if_finished()
 
     def retire(self) -> None:
-        """Nobody asks through this stream any more: it ends with its last answer."""
+        """Lets the stream end after its last response. No more requests follow."""
         self._core.retire()
         self._end_if_finished()
 
     def end(self, reason: DwError) -> None:
-        """Break the stream off: everything that waits is told."""
+        """Aborts the stream, and fails all pending requests."""
         if not self._over.done():
             self._over.set_result(reason)
         self._fail(self._core.break_off(), reason)
@@ -125,7 +123,7 @@ class Asker(Generic[Q, A, T, Message]):
         self._watch.stop()
 
     async def run(self, tasks: Tasks) -> None:
-        """Carry the stream until it ends. A task of the owner's, which gives two more for reading and writing."""
+        """Runs the stream until it ends. The owner runs this as a task, and `tasks` gets a reader and a writer."""
         reason: DwError = Unavailable("exchange.closed", "the connection to the node was closed")
         carrier: Opened[Message] | None = None
         started: list[asyncio.Task[None]] = []

@@ -1,6 +1,6 @@
-"""Answering one peer over one stream: requests are carried out side by side, answers leave in messages as they come.
+"""Serves one peer over one stream. Requests run concurrently, and responses are sent as they become ready.
 
-All answers of a turn of the event loop leave in one message. A request costs no task unless its handler starts one.
+All responses of one turn of the event loop leave in one message. A request costs no task unless its handler starts one.
 """
 
 from __future__ import annotations
@@ -43,10 +43,9 @@ class Rules(Protocol[R_contra, A]):
 
 
 class Served(Generic[R, A, Message]):
-    """One stream. `handler(calls, stream)` is given the requests that may be carried out now, in their order, and has
-    each answered once, now or later, by one of `answer`, `fail`, `answer_from` and `carry_out`. What it returns, if
-    anything, is awaited before more is read: so a handler holds a peer up.
-    `pause` gives the seconds for which answers gather after a message.
+    """Serves one stream. `handler(calls, stream)` receives the requests that may start, in order. It answers each once,
+    now or later, by `answer`, `fail`, `answer_from` or `carry_out`. If it returns an awaitable, reading waits for that,
+    which gives back-pressure. `pause` returns the seconds for which responses are batched after a message.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
-"""Telling one peer: messages one way, each at most once, in order, over a stream that is opened anew when it breaks.
+"""Sends one-way messages to a peer, in order and at most once, over a stream that is reopened when it breaks.
 
-Invariants: what is queued leaves in order, once, or not at all; what is queued while the stream is down is dropped with
-it, for the peer is told anew by whoever speaks.
+Invariants: queued messages leave in order, once or not at all; those queued while the stream is down are dropped,
+because the caller sends them again.
 """
 
 from __future__ import annotations
@@ -26,24 +26,24 @@ BACKOFF_SECONDS = (0.02, 0.05, 0.1, 0.2)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TellLimits:
-    """Bounds of what waits to be said; past them it is dropped."""
+    """The limits of the send queue. Messages beyond them are dropped."""
 
     queued_max: int = 4_096
     queued_bytes_max: int = 16 * MIB
     bundle_bytes: int = 4 * MIB
     """A message is closed once it holds this much."""
     stall_seconds: float = 5.0
-    """A peer that takes nothing for this long is treated as gone."""
+    """A peer that reads nothing for this long is treated as gone."""
     finish_seconds: float = 0.2
-    """How long the end of a stream may hold up the next, which goes another way."""
+    """How long closing a stream may delay its successor on another route."""
 
 
 class Teller(Generic[P, Message]):
-    """Owned by one event loop.
+    """The sender to one peer. It belongs to one event loop.
 
-    `connect` opens a carrier, `join` makes a message of what is said, `moved` tells whether the peer is to be reached
-    another way now, `broken` is called whenever the stream breaks or cannot be opened, with the reason and how much
-    that was queued is dropped. `pause` gives the seconds to wait after a message, in which the next one gathers.
+    `connect` opens a carrier, `join` builds a message from queued items, and `moved` returns whether the peer's route
+    has changed. `broken` is called whenever the stream breaks or cannot be opened, with the reason and the number of
+    items dropped. `pause` returns the seconds for which items are batched after a message.
     """
 
     def __init__(
@@ -65,15 +65,15 @@ class Teller(Generic[P, Message]):
         self._wake = asyncio.Event()
         self._carrier: Opened[Message] | None = None
         self._over: DwError | None = None
-        """Why the present carrier is over."""
+        """Why the current carrier ended."""
 
     @property
     def queued(self) -> int:
-        """How much waits to be said."""
+        """The number of items that wait to be sent."""
         return self._outbox.entries
 
     def tell(self, parcel: P, size: int, purpose: int = 0) -> bool:
-        """Queue a parcel of about `size` bytes; False: there is no room, and it is dropped."""
+        """Queues an item of about `size` bytes. Drops it and returns False if the queue is full."""
         if not self._outbox.has_room(size):
             return False
         self._outbox.add(parcel, size, purpose)
@@ -81,12 +81,12 @@ class Teller(Generic[P, Message]):
         return True
 
     def urge(self) -> None:
-        """Send a message even if there is nothing to say."""
+        """Sends a message even if the queue is empty."""
         self._urged = True
         self._wake.set()
 
     async def run(self, tasks: Tasks) -> None:
-        """Keep the stream open while there is something to say. Runs until it is cancelled: a task of the owner's."""
+        """Keeps the stream open while there is something to send. The owner runs this as a task, and cancels it."""
         failures = 0
         while True:
             await self._wake.wait()
@@ -105,8 +105,8 @@ class Teller(Generic[P, Message]):
             failures += 1
 
     async def _pump(self, carrier: Opened[Message], tasks: Tasks) -> bool:
-        """Say what is queued until the stream is over; returns whether because the peer is reached another way now.
-        What was said has then arrived, and what is queued is for the next stream.
+        """Sends until the stream ends, and returns whether it ended because the route changed. In that case all sent
+        items have arrived, and the queued ones go to the next stream.
         """
         watch = StallWatch(self._limits.stall_seconds, lambda reason: self._end(carrier, reason))
         reading = tasks.spawn(self._read(carrier), name="read")
@@ -129,7 +129,7 @@ class Teller(Generic[P, Message]):
             carrier.cut()
 
     async def _read(self, carrier: Opened[Message]) -> None:
-        """The peer says nothing: what ends here is the stream."""
+        """Waits for the stream to end. The peer sends nothing."""
         reason: DwError = Unavailable("exchange.lost", "the node ended the stream")
         try:
             while await carrier.read() is not None:
@@ -147,7 +147,7 @@ class Teller(Generic[P, Message]):
             self._wake.set()
 
     async def _finish(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
-        """Wait a moment for the peer to have read everything; what is lost is said again."""
+        """Waits briefly for the peer to read everything. The caller sends again what is lost."""
         with contextlib.suppress(DwError, TimeoutError):
             async with asyncio.timeout(self._limits.finish_seconds):
                 await carrier.finish()

@@ -1,1 +1,4 @@
-"""JSON Schema 2020-12 for documents and schemas of strangers: bounded steps, no references outside."""
+"""Validates untrusted documents against untrusted JSON Schemas (2020-12).
+
+The number of steps is bounded, and external references are refused. Calls enter at `schema.read_schema`.
+"""

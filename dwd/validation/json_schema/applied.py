@@ -1,4 +1,4 @@
-"""Keywords that hold further schemas against a value, or against what is in it.
+"""Implements the keywords that apply subschemas to a value or to its contents.
 
 Source: JSON Schema Core 2020-12, section 10.
 """
@@ -16,7 +16,7 @@ from dwd.validation.patterns import Pattern
 
 
 def all_of(nodes: Sequence[Node]) -> Part:
-    """Also of a reference, which is one more schema for the same value."""
+    """Implements allOf, and also $ref, which is one more schema for the same value."""
 
     def hold(judge: Judge, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
@@ -61,7 +61,7 @@ def none_of(nodes: Sequence[Node]) -> Part:
 
 
 def either(nodes: Sequence[Node]) -> Part:
-    """if, then and else."""
+    """Implements if, then and else."""
     condition, then, otherwise = nodes
 
     def hold(judge: Judge, value: Json, place: Place) -> Work[Failure | None]:
@@ -72,7 +72,7 @@ def either(nodes: Sequence[Node]) -> Part:
 
 
 def like(pattern: Pattern) -> Part:
-    """Of texts, of which it matches a part."""
+    """Implements pattern, which may match any part of a string."""
 
     def hold(judge: Judge, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)
@@ -84,7 +84,7 @@ def like(pattern: Pattern) -> Part:
 
 
 def where_there_is(name: str) -> Callable[[Sequence[Node]], Part]:
-    """One schema of dependentSchemas, for objects with a member `name`."""
+    """Implements one schema of dependentSchemas, for objects with a member `name`."""
 
     def part(nodes: Sequence[Node]) -> Part:
         whole = all_of(nodes)
@@ -101,7 +101,7 @@ def where_there_is(name: str) -> Callable[[Sequence[Node]], Part]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Members:
-    """properties, patternProperties, additionalProperties and propertyNames, which share out what is in an object."""
+    """Applies properties, patternProperties, additionalProperties and propertyNames to an object's members."""
 
     named: Mapping[str, Node]
     like: Sequence[tuple[Pattern, Node]]
@@ -127,7 +127,7 @@ class Members:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Items:
-    """prefixItems and items, which share out what is in an array."""
+    """Applies prefixItems and items to an array's elements."""
 
     first: Sequence[Node]
     others: Node

@@ -1,7 +1,7 @@
-"""Holding a JSON value against a schema, as work in pieces with a bounded number of steps.
+"""Validates a JSON value against a schema, incrementally and in a bounded number of steps.
 
-Hazard: with recursive schemas the steps can double with every level of the document: a few hundred bytes would keep a
-judge without such a bound busy for years.
+Hazard: with recursive schemas the steps can double with every level of the document. Without the bound, a few hundred
+bytes would keep the validator busy for years.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from dwd.base.work import Work
 from dwd.validation.json_read import Json
 
 STEPS_MAX = 500_000
-"""A step is some microsecond: a schema held against a value. 100,000 values may meet five schemas each."""
+"""A step applies one schema to one value, in about a microsecond. This allows five for each of 100,000 values."""
 STEPS_A_PIECE = 1_000
 DEPTH_MAX = 200
-"""Schemas that are being held against a value inside each other: each takes two frames of the interpreter's stack."""
+"""The deepest nesting of schemas being applied. Each level takes two frames of the interpreter's stack."""
 POINTER_CHARACTERS_MAX = 200
 
 Place = tuple["Place", str | int] | None
-"""Where in the document: the place around it, and the name or index there."""
+"""A location in the document: the parent's location, and the name or index within the parent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,18 +34,18 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """Of a keyword that looks at a value alone. `holds` is asked of values of `kind`; others pass."""
+    """A keyword without subschemas. `holds` is called for values of `kind`, and other values pass."""
 
     keyword: str
     allowed: str
     kind: type | tuple[type, ...]
     holds: Callable[[Any], bool]
     steps: int = 0
-    """What it costs beyond the step that any schema is."""
+    """Its cost, beyond the one step that every schema takes."""
 
 
 Part = Callable[["Judge", Json, Place], Work[Failure | None]]
-"""Of keywords that hold further schemas against a value, or what is in it."""
+"""A keyword that applies subschemas to a value or to its contents."""
 
 
 @dataclass(slots=True, eq=False)
@@ -54,23 +54,23 @@ class Node:
 
     checks: list[Check] = field(default_factory=list)
     parts: list[tuple[type, Part]] = field(default_factory=list)
-    """Each with the type of value that it is for."""
+    """The applicators, each with the type of value that it applies to."""
     steps: int = 1
     same_value: list[Node] = field(default_factory=list)
-    """The schemas that parts of this one hold against the value itself."""
+    """The subschemas that apply to the value itself."""
 
     def check(self, check: Check) -> None:
         self.checks.append(check)
         self.steps += check.steps
 
     def apply(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
-        """Hold `nodes` against values of `kind` as `part` says."""
+        """Adds the applicator `part`, which applies `nodes` to values of `kind`."""
         self.same_value.extend(nodes)
         self.parts.append((kind, part(nodes)))
 
 
 class Judge:
-    """One document's."""
+    """Validates one document."""
 
     __slots__ = ("_depth", "_pause", "_steps")
 
@@ -80,7 +80,7 @@ class Judge:
         self._depth = 0
 
     def hold(self, node: Node, value: Json, place: Place) -> Work[Failure | None]:
-        """The first failure. Raises InvalidArgument validation.schema_steps when it takes too long to tell."""
+        """Returns the first failure. Raises InvalidArgument validation.schema_steps if it takes too many steps."""
         if self.step(node.steps):
             yield
         for check in node.checks:
@@ -101,7 +101,7 @@ class Judge:
         return None
 
     def step(self, steps: int = 1) -> bool:
-        """Count `steps`; whether it is time to let others go on."""
+        """Counts `steps`, and returns whether it is time to yield."""
         self._steps += steps
         if self._steps < self._pause:
             return False
@@ -112,7 +112,7 @@ class Judge:
 
 
 def pointer(place: Place) -> str:
-    """`place` as a JSON pointer (RFC 6901), the end of it where it is long; "/" stands for the document."""
+    """Returns `place` as a JSON pointer (RFC 6901), or only its end if it is long. "/" is the whole document."""
     names: list[str] = []
     while place is not None:
         place, name = place

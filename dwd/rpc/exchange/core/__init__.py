@@ -1,1 +1,1 @@
-"""The rules of an exchange, without a wire: what is sent next, what waits, what there is room for, what broke."""
+"""The rules of an exchange, without I/O: send order, queues, flow control and failure."""

@@ -1,12 +1,11 @@
-"""The asking side of a stream: which requests wait, which were sent, which answer belongs to whom, and who is told what
-when the stream breaks.
+"""The client's state of a stream: queues requests, matches responses to them, and fails them if the stream breaks.
 
-Invariants: every request that was taken in is settled once: by its answer, its deadline, being given up, or the end of
-the stream; requests and the room reserved for their answers never exceed `window_bytes` under way, but for a single
-one that is larger by itself; a request whose caller is gone is not sent.
+Invariants: every accepted request completes once, by its response, its deadline, `give_up` or the end of the stream;
+requests in flight and the bytes reserved for their responses never exceed `window_bytes`, except for a single larger
+request; a cancelled request is not sent.
 
-A peer breaks the rules, and the stream ends, when it answers what was never sent, or with more bytes than it was asked
-for. An answer that comes too late, or twice, belongs to nobody: it is dropped.
+The stream ends with a protocol error if the peer answers a request that was never sent, or returns more bytes than
+requested. A late or duplicate response is dropped.
 """
 
 from __future__ import annotations
@@ -38,18 +37,18 @@ class Waiter(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskLimits:
-    """Bounds of one stream; past the first two callers are refused with Busy, past the third requests wait."""
+    """The limits of one stream. Beyond the first two, callers get Busy. Beyond the third, requests wait."""
 
     waiting_max: int = 4_096
     """Requests without an answer."""
     queued_bytes_max: int = 32 * MIB
     """Requests that wait to be sent."""
     window_bytes: int = 64 * MIB
-    """Requests sent, and room for their answers."""
+    """The bytes of sent requests, plus those reserved for their responses."""
     bundle_bytes: int = CHUNK_BYTES
     """A message is closed once it holds this much."""
     answer_slack_bytes: int | None = None
-    """How much larger than `answer_bytes` an answer may be (heads, errors); None: nothing is said about it."""
+    """How far a response may exceed `answer_bytes`, for headers and errors. None means no limit."""
 
     @property
     def request_bytes_max(self) -> int:
@@ -58,7 +57,7 @@ class AskLimits:
 
 @dataclass(slots=True, eq=False)
 class Asked(Generic[Q, T, W]):
-    """A request on its way. `tag` is what its asker wants to know of it when there is no answer."""
+    """A request that awaits its response. `tag` is the caller's context for reporting a failure."""
 
     correlation: int
     request: Q
@@ -78,7 +77,7 @@ class Asked(Generic[Q, T, W]):
 class State(Enum):
     OPEN = "open"
     RETIRED = "retired"
-    """Nothing more is asked; the stream ends with its last answer."""
+    """No more requests follow. The stream ends after its last response."""
     BROKEN = "broken"
 
 
@@ -101,7 +100,7 @@ class Asking(Generic[Q, T, W]):
 
     @property
     def waiting(self) -> Iterable[Asked[Q, T, W]]:
-        """Those without an answer, the oldest first."""
+        """The unanswered requests, oldest first."""
         return self._waiting.values()
 
     @property
@@ -110,7 +109,7 @@ class Asking(Generic[Q, T, W]):
 
     @property
     def under_way_bytes(self) -> int:
-        """Bytes of requests sent and of the room for their answers."""
+        """The bytes of sent requests, plus those reserved for their responses."""
         return self._under_way
 
     @property
@@ -120,7 +119,7 @@ class Asking(Generic[Q, T, W]):
 
     @property
     def finished(self) -> bool:
-        """Whether the stream may end: nobody asks, and nobody waits."""
+        """Whether the stream may end, because no request is pending and none will follow."""
         return self._state is State.RETIRED and not self._waiting
 
     def ask(
@@ -135,8 +134,8 @@ class Asking(Generic[Q, T, W]):
         waiter: W,
         purpose: int = 0,
     ) -> Asked[Q, T, W]:
-        """Queue a request. Raises Busy, DeadlineExceeded, InvalidArgument (larger than a message), Unavailable (the
-        stream is over); nothing is queued then.
+        """Queues a request. Raises Busy, DeadlineExceeded, InvalidArgument (larger than a message) or Unavailable (the
+        stream has ended) without queueing it.
         """
         if self._state is not State.OPEN:
             raise Unavailable("exchange.over", "the stream to the node has ended")
@@ -155,7 +154,7 @@ class Asking(Generic[Q, T, W]):
         return asked
 
     def take(self, now: float) -> list[tuple[int, Q]]:
-        """Choose the requests of the next message; they count as sent. Empty: nothing waits, or the window is full."""
+        """Returns the next message's requests and marks them sent. Returns none if the window is full or none wait."""
         taken: list[tuple[int, Q]] = []
         while self._outbox.entries and not taken:
             if self._fill(taken, now):
@@ -163,7 +162,7 @@ class Asking(Generic[Q, T, W]):
         return taken
 
     def _fill(self, taken: list[tuple[int, Q]], now: float) -> bool:
-        """Take what may be sent of one purpose; whether the window is full."""
+        """Takes the sendable requests of one purpose, and returns whether the window is full."""
         outbox, limits, waiting = self._outbox, self._limits, self._waiting
         queue = outbox.turn()
         size = 0
@@ -187,7 +186,7 @@ class Asking(Generic[Q, T, W]):
         return False
 
     def answered(self, correlation: int, size: int) -> Asked[Q, T, W] | None:
-        """Find whose answer this is; None: nobody's any more. Raises Corrupt: the peer breaks the rules."""
+        """Returns the request that a response belongs to, if still pending. Raises Corrupt on a protocol error."""
         asked = self._waiting.get(correlation)
         if asked is None:
             if correlation >= self._next:
@@ -204,22 +203,20 @@ class Asking(Generic[Q, T, W]):
         return asked
 
     def expire(self, now: float) -> list[Asked[Q, T, W]]:
-        """Settle the requests whose time is up, and return them; those whose callers are gone are not among them."""
+        """Removes the requests whose deadline has passed, and returns those that were not cancelled."""
         return self._drop(lambda asked: asked.deadline <= now or (asked.sent_at == NEVER and asked.waiter.done()))
 
     def give_up(self, chosen: Callable[[Asked[Q, T, W]], bool]) -> list[Asked[Q, T, W]]:
-        """Settle the requests for which `chosen` holds, and return them, as `expire` does."""
+        """Removes the requests for which `chosen` is true, and returns them as `expire` does."""
         return self._drop(lambda asked: not asked.waiter.done() and chosen(asked))
 
     def retire(self) -> None:
-        """Ask nothing more; `finished` tells when the last answer has come."""
+        """Notes that no more requests follow. `finished` becomes true after the last response."""
         if self._state is State.OPEN:
             self._state = State.RETIRED
 
     def break_off(self) -> list[Asked[Q, T, W]]:
-        """Settle everything, for the stream is over; who still waits is returned: `sent` says what the peer may have
-        seen.
-        """
+        """Ends the stream, and returns the requests still awaited. The peer may have seen those that are `sent`."""
         self._state = State.BROKEN
         left = [asked for asked in self._waiting.values() if not asked.waiter.done()]
         self._waiting.clear()

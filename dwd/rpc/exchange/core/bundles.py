@@ -1,8 +1,8 @@
-"""Messages of an exchange as bytes: entries one after another, each with its length and its correlation.
+"""Encodes a message as a batch of entries, each with its length and its correlation id.
 
-    bundle     entries { [length u32][correlation u64][entry of that length] }, big-endian
+    batch     entries { [length u32][correlation u64][entry of that length] }, big-endian
 
-What an entry says is its users' affair. Entries are given in pieces: a payload is copied once, into the message.
+Entries are opaque here. They are passed in pieces, so a payload is copied only once, into the message.
 """
 
 from __future__ import annotations

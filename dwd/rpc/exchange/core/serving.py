@@ -1,14 +1,13 @@
-"""The answering side of a stream: what may be carried out now, what is answered, what there is room for.
+"""The server's state of a stream: decides which requests may start, and queues their responses.
 
-One window bounds the memory a peer can make this node hold: requests until they are answered, the room reserved for
-their answers, and answers until they are sent. While it is full nothing more is carried out and nothing more is read.
-So a peer that asks and does not take its answers stops itself.
+One window bounds the memory that a peer can occupy: unanswered requests, the bytes reserved for their responses, and
+unsent responses. While it is full, no request starts and nothing is read. So a peer that does not read its responses
+blocks only itself.
 
-Invariants: requests are carried out in the order they came; no more than `window_bytes` are held, but for a single
-request that is larger by itself and for one message that is read before the window is seen to be full; each request
-is answered once, whatever becomes of it.
+Invariants: requests start in arrival order; at most `window_bytes` are held, except for a single larger request and for
+one message that is read before the window is seen to be full; each request is answered once, whatever its outcome.
 
-A peer breaks the rules, and the stream ends, when it uses the correlation of a request that is being carried out.
+The stream ends with a protocol error if the peer reuses the correlation id of a running request.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ class ServeLimits:
 
 @dataclass(slots=True, eq=False)
 class Call(Generic[R]):
-    """A request of the peer. `answer_bytes` is the room reserved for its answer."""
+    """A request of the peer. `answer_bytes` are reserved for its response."""
 
     correlation: int
     request: R
@@ -56,7 +55,7 @@ class Call(Generic[R]):
 class State(Enum):
     OPEN = "open"
     FINISHING = "finishing"
-    """The peer asks nothing more; the stream ends with the last answer."""
+    """The peer sends no more requests. The stream ends after the last response."""
     ENDED = "ended"
 
 
@@ -80,7 +79,7 @@ class Serving(Generic[R, A]):
 
     @property
     def held_bytes(self) -> int:
-        """What the peer makes this node hold now."""
+        """The memory that the peer now occupies on this node."""
         return self._held
 
     @property
@@ -101,8 +100,8 @@ class Serving(Generic[R, A]):
         return self._state is State.ENDED or not (self._open or self._answers or self._sending is not None)
 
     def received(self, requests: Sequence[tuple[int, R, int, int]]) -> list[Call[R]]:
-        """Take in (correlation, request, bytes, bytes reserved for the answer) of one message; those returned are too
-        many and have to be refused. Raises Corrupt.
+        """Accepts one message's requests as (correlation, request, bytes, bytes reserved for the response). Returns
+        those beyond the limit, which the caller must refuse. Raises Corrupt.
         """
         refused: list[Call[R]] = []
         for correlation, request, size, answer_bytes in requests:
@@ -119,7 +118,7 @@ class Serving(Generic[R, A]):
         return refused
 
     def start(self) -> list[Call[R]]:
-        """Choose what is carried out now: the first of those that wait, as far as there is room for their answers."""
+        """Returns the requests to start now: the oldest waiting ones whose responses fit the window."""
         started: list[Call[R]] = []
         backlog, window = self._backlog, self._limits.window_bytes
         others = bool(self._answers) or self._sending is not None or len(self._open) > len(backlog)
@@ -134,7 +133,7 @@ class Serving(Generic[R, A]):
         return started
 
     def answer(self, call: Call[R], answer: A, size: int) -> bool:
-        """Queue an answer; whether it is the first to that request, on a stream that goes on: else it is dropped."""
+        """Queues a response. Drops it and returns False if the request was answered before or the stream has ended."""
         if call.answered or self._state is State.ENDED:
             return False
         call.answered = True
@@ -144,7 +143,7 @@ class Serving(Generic[R, A]):
         return True
 
     def take(self) -> list[tuple[int, A]]:
-        """Choose the answers of the next message. Call `sent` when the carrier has taken it."""
+        """Returns the responses of the next message. Call `sent` when the carrier has accepted it."""
         taken: list[tuple[int, A]] = []
         size = 0
         answers, bundle_bytes = self._answers, self._limits.bundle_bytes
@@ -157,17 +156,17 @@ class Serving(Generic[R, A]):
         return taken
 
     def sent(self) -> None:
-        """Free the room of what `take` gave."""
+        """Releases the window bytes of what `take` returned."""
         self._held -= self._sending or 0
         self._sending = None
 
     def finish(self) -> None:
-        """The peer asks nothing more."""
+        """Notes that the peer sends no more requests."""
         if self._state is State.OPEN:
             self._state = State.FINISHING
 
     def end(self) -> None:
-        """The stream is over: what was not answered never will be."""
+        """Ends the stream. Open requests are never answered."""
         self._state = State.ENDED
         self._backlog.clear()
         self._open.clear()
