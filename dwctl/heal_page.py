@@ -1,4 +1,4 @@
-"""Healing as people read it: how things stand, alarms, what is to do by urgency and by device, what is parked."""
+"""Renders the status of healing: alarms, pending repairs by urgency and by device, and deferred repairs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ WHAT = {
 
 
 def title(found: heal_pb2.HealStatusReply) -> str:
-    """How it stands, in a line."""
+    """Returns the status in one line."""
     if found.unknown_shards:
         return "unknown: not every shard has a leader that answers"
     if found.uncounted_shards or not found.HasField("degraded"):
@@ -44,7 +44,7 @@ def title(found: heal_pb2.HealStatusReply) -> str:
 
 
 def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
-    """What else holds for the whole cluster."""
+    """Yields the other facts about the whole cluster."""
     if not found.HasField("exposed"):
         yield f"exposed: unknown (objective: {found.objective_minutes} min)"
     elif found.exposed:
@@ -194,7 +194,7 @@ def repairs(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Table:
 def for_people(
     found: heal_pb2.HealStatusReply, *, now_ms: int, width: int, height: int | None = None, most_bytes: int = 0
 ) -> Group:
-    """The page. `most_bytes`: the most there was to do while it was watched; a bar shows how much of it is done."""
+    """Returns the page. `most_bytes` is the largest backlog seen while watching, and scales the progress bar."""
     from rich.console import Group
     from rich.text import Text
 

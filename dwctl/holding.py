@@ -1,4 +1,4 @@
-"""How many blocks of a bucket keep what its profile promises: for people and for scripts."""
+"""Shows how many blocks of a bucket have the redundancy that its profile requires."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def ask_holding(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply | None:
-    """Returns how the bucket's promise holds; None from an earlier daemon, which cannot tell."""
+    """Returns the bucket's redundancy, or None if the daemon is too old to report it."""
     try:
         return client.ask(client.healing.BucketHolding, client.heal_pb.BucketHoldingRequest(bucket=bucket))
     except VersionRefused:
@@ -22,7 +22,7 @@ def ask_holding(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply
 
 
 def holding_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
-    """Renders the holding of a bucket for people, a line for each thing to say."""
+    """Renders a bucket's redundancy as text, one fact on each line."""
     promise = f"promises  the loss of {_devices(found.promised)}"
     if not found.known:
         yield f"{promise}; how many blocks hold it is not known: {found.unknown}"
@@ -37,7 +37,7 @@ def holding_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
 
 
 def holding_document(found: heal_pb2.BucketHoldingReply) -> dict[str, Any]:
-    """Renders the holding of a bucket for scripts: what is not known is null."""
+    """Renders a bucket's redundancy for scripts. Unknown values are null."""
     known = found.known
     stored = [
         {"profile": one.profile, "missing": one.missing, "lent": one.lent, "blocks": one.blocks} for one in found.stored

@@ -1,4 +1,4 @@
-"""A layout and a plan as people read them."""
+"""Renders a layout and a layout plan."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _STEP = "· "
 
 
 def head(view: layout_pb2.LayoutView) -> Iterator[str]:
-    """What holds for the whole layout."""
+    """Yields the lines about the whole layout."""
     if not view.epoch:
         yield "no layout yet: no device has been added"
         return
@@ -38,7 +38,7 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
 
 
 def devices(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
-    """One row a device; as a tree with the sums of zones, racks and nodes where that says more."""
+    """Returns a row for each device, as a tree with totals of zones, racks and nodes if that adds information."""
     columns = (
         *((Column(name="where"),) if tree else ("zone", "rack", "node")),
         Column(name="device", is_id=True),
@@ -118,7 +118,7 @@ def movements(plan: layout_pb2.LayoutPlan) -> Table:
 
 
 def survivals(plan: layout_pb2.LayoutPlan) -> Table:
-    """One row a profile and level: how many losses are survived before, during and after."""
+    """Returns a row for each profile and level: the losses tolerated before, during and after the change."""
     columns = (
         "profile",
         Column(name="promised", is_number=True),
@@ -177,7 +177,7 @@ def _numbers(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tu
 
 
 def _use(epoch: layout_pb2.LayoutEpochView) -> str:
-    """What keeps an older layout from being retired."""
+    """Returns what keeps an older layout from being retired."""
     if epoch.blocks:
         return f"is still in use: {'' if epoch.counted else 'at least '}{epoch.blocks} blocks lie by it"
     return "is retired soon: no block lies by it" if epoch.counted else "may be in use: not every shard answered"
@@ -196,5 +196,5 @@ def _change(before: int, after: int) -> str:
 
 
 def _like_zones(found: layout_pb2.LayoutSurvival) -> bool:
-    """Racks say no more than zones do."""
+    """Returns whether racks add no information to zones."""
     return all(losses.racks == losses.zones for losses in (found.before, found.during, found.after))

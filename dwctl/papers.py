@@ -1,8 +1,8 @@
-"""The operator's papers: certificate, key and the authorities it trusts, read from files and looked at before dialling.
+"""Loads the operator's certificate, key and trusted authorities, and validates them before connecting.
 
-grpc ends the process over a PEM file it cannot read, and says of everything else only that nobody answers. So what can
-be told without a connection is told here. Exit codes: 2 for files that are not what they should be, 7 for a
-certificate that no node would accept.
+grpc aborts the process on an unreadable PEM file, and reports every other problem as an unreachable node. So this
+module checks all that it can without a connection. Exit codes: 2 for invalid files, 7 for a certificate that no node
+would accept.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Papers:
-    """All in PEM; the key is never part of a repr. `role` is not among them: the cluster knows it."""
+    """Client credentials in PEM. The key never appears in a repr. The role is not here: the cluster stores it."""
 
     cluster_id: str
     name: str
     begins_unix_ms: int
     ends_unix_ms: int
     is_of_present_authority: bool
-    """False once the cluster signs with a new one, and a certificate of the old one will not do for long."""
+    """False once the cluster signs with a new authority. The old certificate will then soon be refused."""
     authority: bytes
     certificate: bytes
     key: bytes = field(repr=False)
@@ -46,7 +46,7 @@ class Papers:
         return (self.ends_unix_ms - now_ms) / 1000
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether it is time to renew it: two thirds of its life are over, or its authority is replaced."""
+        """Returns whether to renew: two thirds of the lifetime have passed, or the authority was replaced."""
         past = (now_ms - self.begins_unix_ms) * 3 >= (self.ends_unix_ms - self.begins_unix_ms) * 2
         return past or not self.is_of_present_authority
 
@@ -56,10 +56,10 @@ def now_unix_ms() -> int:
 
 
 def load_papers(context: ClusterContext, *, now_ms: int | None = None) -> Papers:
-    """The operator's papers, which a node of the cluster can accept by all that is known here.
+    """Returns the operator's credentials once they have passed every local check.
 
     Raises InvalidArgument (missing, empty or damaged file), PermissionDenied (a key that others can read),
-    Unauthenticated (not belonging together, of another cluster, expired, not yet valid).
+    Unauthenticated (mismatched, from another cluster, expired, not yet valid).
     """
     papers = read_papers(context)
     check_dates(papers, now_unix_ms() if now_ms is None else now_ms)
@@ -67,7 +67,7 @@ def load_papers(context: ClusterContext, *, now_ms: int | None = None) -> Papers
 
 
 def read_papers(context: ClusterContext) -> Papers:
-    """The papers whatever their dates. Raises as `load_papers`."""
+    """Returns the credentials without checking their dates. Otherwise raises as `load_credentials` does."""
     from cryptography.hazmat.primitives.asymmetric import ec
 
     if context.token is not None:
@@ -134,7 +134,7 @@ def read_token(path: Path) -> str:
 
 
 def check_dates(papers: Papers, now_ms: int) -> None:
-    """Raises Unauthenticated unless the certificate is valid at this moment of this machine's clock."""
+    """Raises Unauthenticated unless the certificate is valid now, by this machine's clock."""
     if now_ms >= papers.ends_unix_ms:
         raise Unauthenticated(
             "context.certificate_expired",
@@ -152,7 +152,7 @@ def check_dates(papers: Papers, now_ms: int) -> None:
 
 
 def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | None:
-    """Cluster id and name that a certificate of a dwd cluster names; None for any other, and for another kind."""
+    """Returns the cluster id and the name in a dwd certificate of this kind, or None for any other certificate."""
     from cryptography import x509
 
     try:
@@ -165,7 +165,7 @@ def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | N
 
 
 def is_issued_by(certificate: x509.Certificate, authority_pem: bytes) -> bool:
-    """Whether one of the authorities in `authority_pem` signed it."""
+    """Returns whether one of the authorities in `authority_pem` signed the certificate."""
     from cryptography import x509
 
     return _issuer(certificate, x509.load_pem_x509_certificates(authority_pem)) is not None

@@ -1,8 +1,8 @@
-"""Why a node does not answer: asked with a plain TLS handshake once dialling has failed, each question with a deadline.
+"""Finds out why a node does not answer, with a plain TLS handshake in which each step has a deadline.
 
-grpc says UNAVAILABLE whatever went wrong. Here the same port is connected to step by step: TCP, TLS, the certificate
-it shows, what it says to ours. In TLS 1.3 a server judges the caller's certificate after the caller has finished its
-handshake: so the first bytes are waited for, which are HTTP/2 settings, or the end of the connection.
+grpc reports UNAVAILABLE for every failure. The probe tests the same port step by step: TCP, TLS, the server's
+certificate, and its response to ours. A TLS 1.3 server checks the client's certificate after the client has finished
+its handshake. So the probe waits for the first bytes (HTTP/2 settings) or for the end of the connection.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Trouble(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """What a probe of one address found. `told` completes a sentence that begins with the address."""
+    """The result of probing one address. `told` completes a sentence that begins with the address."""
 
     address: str
     trouble: Trouble

@@ -1,7 +1,7 @@
-"""The Raft groups as people read them: a line of totals, what is wrong, then groups with their members as rows.
+"""Renders the Raft groups: a line of totals, the problems, then the groups with their members as rows.
 
-Few groups are shown whole, a block each. Many are shown as one table, a row each, and only those in trouble, or asked
-for by number, as blocks: so that the page reads as well with 200 groups as with two.
+A few groups get a block each. Many groups share one table, and only those with problems or requested by number get a
+block. So the page is as readable with 200 groups as with two.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 WHOLE_GROUPS_MAX = 6
 """More groups than this are listed a row each."""
 TROUBLED_MAX = 8
-"""Blocks shown below such a list."""
+"""The limit on the blocks shown below that table."""
 HASH_CHARS = 10
 BAR_CELLS = 20
 FINE = frozenset({"leader", "replicate", "follower"})
 
 
 def title(found: consensus_pb2.RaftStatusReply) -> str:
-    """The totals."""
+    """Returns the line of totals."""
     groups = found.groups
     led = sum(1 for g in groups if g.leader)
     parts = [f"{len(groups)} group{'s' if len(groups) != 1 else ''}, {led} with a leader"]
@@ -44,12 +44,12 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
 
 
 def epoch_name(epoch: int) -> str:
-    """How often a lost quorum was given up, and the chance part that tells two such decisions apart."""
+    """Renders an epoch: the number of quorum recoveries, and the random part that tells two recoveries apart."""
     return f"{epoch >> 32}.{epoch & 0xFFFFFFFF:08x}" if epoch else "0"
 
 
 def reasons(found: consensus_pb2.RaftStatusReply) -> list[str]:
-    """What is not as it should be. Of a node that does not answer it is said once, not for each of its replicas."""
+    """Returns the problems. An unreachable node is reported once, not for each of its replicas."""
     names = names_of(found)
     silent = {n.id for n in found.nodes if n.state != "up"}
     told = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
@@ -68,7 +68,7 @@ def reasons(found: consensus_pb2.RaftStatusReply) -> list[str]:
 
 
 def _node_troubles(node: consensus_pb2.RaftNode) -> Iterator[str]:
-    """Why it leads nothing."""
+    """Yields the reasons why the node leads no group."""
     if node.clock_off:
         way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
         yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {way} that of the others; it leads no group"
@@ -77,7 +77,7 @@ def _node_troubles(node: consensus_pb2.RaftNode) -> Iterator[str]:
 
 
 def _trouble(member: consensus_pb2.RaftMember) -> str:
-    """Empty when it does as it should."""
+    """Returns the member's problem, or an empty string."""
     if member.state == "quarantined":
         return f"quarantined: {member.own.quarantined}"
     if member.state == "failed":
@@ -90,7 +90,7 @@ def _trouble(member: consensus_pb2.RaftMember) -> str:
 
 
 def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
-    """For pipes: the groups, the members, the transfers; every column."""
+    """Returns the groups, members and transfers with all columns, for piped output."""
     names = names_of(found)
     made = [_list(found.groups, names), _members(found.groups, names, with_group=True), _nodes(found)]
     rows = [row for group in found.groups for row in _transfer_rows(group, names)]
@@ -110,14 +110,14 @@ def _nodes(found: consensus_pb2.RaftStatusReply) -> Table:
 
 
 def members(found: consensus_pb2.RaftStatusReply) -> Table:
-    """Of the groups found."""
+    """Returns the members of the given groups."""
     return _members(found.groups, names_of(found), with_group=False)
 
 
 def for_people(
     found: consensus_pb2.RaftStatusReply, *, width: int, height: int | None = None, whole: bool = False
 ) -> Group:
-    """The page; `whole`: every group as a block. With a `height` what does not fit is left out and said so."""
+    """Returns the page. `whole` shows every group as a block. What exceeds `height` is omitted, with a notice."""
     from rich.console import Group
     from rich.text import Text
 
@@ -307,7 +307,7 @@ def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[
 
 
 def _span(own: consensus_pb2.RaftReplica) -> str:
-    """The entries in the log; of an empty one only where it begins."""
+    """Renders the range of entries in the log, or only its start if it is empty."""
     last = own.last_index if own.last_index >= own.first_index else ""
     return f"{own.first_index}-{last}"
 
@@ -322,7 +322,7 @@ def _hash(member: consensus_pb2.RaftMember | None) -> str:
 def transfers(
     group: consensus_pb2.RaftGroup,
 ) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
-    """(node that gets it, transfer), as the receiver tells it, else as the leader does."""
+    """Yields each receiving node and its transfer, as reported by the receiver or else by the leader."""
     for member in group.members:
         if member.own.HasField("snapshot"):
             yield member.node, member.own.snapshot

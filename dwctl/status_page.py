@@ -1,4 +1,4 @@
-"""The cluster's status as people read it: a head, reasons, and a table each for nodes, groups and devices."""
+"""Renders the cluster's status: a summary, the problems, and tables of nodes, groups and devices."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FINE = frozenset({"leader", "replicate", "unknown"})
 
 
 def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
-    """What the whole holds and how redundant it is, after the line that names its health."""
+    """Returns the lines on usage and redundancy, which follow the line on health."""
     regions = f"regions: {found.regions}" if found.regions else ""
     upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
     lines = (usage_line(found), blocks_line(found), certificates_line(found), regions, upgrade, alerts_line(found))
@@ -42,7 +42,7 @@ def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
 
 
 def usage_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """Objects, bytes, buckets; what is not known is said to be unknown, with what it was when it was known."""
+    """Renders objects, bytes and buckets. An unknown figure is marked, and shown with its last known value."""
     usage = found.usage
     if not usage.HasField("objects"):
         last = found.last_known.usage
@@ -58,7 +58,7 @@ def _buckets(usage: admin_pb2.Usage) -> str:
 
 
 def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """How many blocks, and how redundant they are."""
+    """Renders the number of blocks and their redundancy."""
     blocks = found.redundancy
     if not blocks.HasField("blocks"):
         last = found.last_known.redundancy
@@ -85,7 +85,7 @@ def _last(found: admin_pb2.ClusterStatusReply, was: str) -> str:
 
 
 def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """How long the certificates last: the node's and the operator's that end first, and the authority's."""
+    """Renders when the first node certificate, the first operator certificate and the authority expire."""
     known = [node for node in found.nodes if node.certificate.ends_unix_ms]
     if not known or not found.authorities:
         return ""
@@ -101,7 +101,7 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
 
 
 def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
-    """Why it is not healthy; the first few."""
+    """Returns the first few reasons why the cluster is not healthy."""
     told = list(found.reasons[:REASONS_SHOWN_MAX])
     more = len(found.reasons) - len(told)
     return [*told, f"and {more} more: dwctl cluster status --json"] if more else told
@@ -117,13 +117,13 @@ def title(found: admin_pb2.ClusterStatusReply) -> str:
 
 
 def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
-    """Nodes, groups, devices. Nodes and devices by node name, so that a person finds them again."""
+    """Returns the tables of nodes, groups and devices. Nodes and devices are sorted by node name."""
     names = {node.id: node.name for node in found.nodes}
     return _nodes(found), _groups(found.groups, names), _devices(found, names)
 
 
 def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int | None = None) -> Group:
-    """The page. With a `height` (a live view cannot scroll) tables that do not fit become a line each, last first."""
+    """Returns the page. A live view cannot scroll, so tables beyond `height` shrink to one line each, last first."""
     from rich.console import Group
     from rich.text import Text
 
@@ -147,12 +147,12 @@ def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int |
 
 
 def _lines(made: Table) -> int:
-    """Of the table on a terminal: an empty line, names, a rule, the rows."""
+    """Returns the table's height on a terminal: an empty line, the header, a rule and the rows."""
     return 3 + len(made.rows)
 
 
 def _summary(found: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, list[RenderableType]]:
-    """Of many groups: how many are in which state, and a row each for those in trouble."""
+    """Summarizes many groups: a count for each state, and a row for each group with a problem."""
     from rich.text import Text
 
     names = {node.id: node.name for node in found.nodes}
@@ -165,7 +165,7 @@ def _summary(found: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, li
 
 
 def group_state(group: admin_pb2.GroupInfo) -> str:
-    """The worst that is to be said of it, in a word or two."""
+    """Returns the group's worst condition in a word or two."""
     states = {member.state for member in group.members}
     if not group.leader:
         return "without a leader"

@@ -1,6 +1,6 @@
-"""What --watch shows: asked for again and again, from whichever node answers.
+"""Implements --watch: polls whichever node answers, and redraws the page.
 
-A view of a cluster is wanted most while its nodes die, so it outlives the node that it asks.
+The view matters most while nodes fail, so it survives the loss of the node that it polls.
 """
 
 from __future__ import annotations
@@ -29,9 +29,8 @@ def follow(
     patient: bool = False,
     seconds: float | None = None,
 ) -> Iterator[Answer | DwError]:
-    """What `ask` returns, each `seconds` or REFRESH_SECONDS; the error instead while no node answers, and then another
-    node is sought. Raises what no other node would answer better and, unless `patient`, what goes wrong before the
-    first answer.
+    """Yields the result of `ask` every `seconds` or REFRESH_SECONDS. While no node answers, yields the error and tries
+    another node. Raises errors that any node would return and, unless `patient`, any error before the first result.
     """
     answered = patient
     while True:
@@ -50,8 +49,8 @@ def follow(
 
 
 def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[Answer, int], RenderableType]) -> None:
-    """Refresh in place, until interrupted; `draw` is given the lines it may take. While nobody answers the last page
-    stays, below a line that says so.
+    """Redraws in place until interrupted. `draw` receives the number of lines available. While no node answers, the
+    last page stays below a notice.
     """
     from rich.console import Group
     from rich.live import Live

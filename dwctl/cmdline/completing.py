@@ -1,7 +1,7 @@
-"""Answers a shell that asks what may follow the words of a line.
+"""Computes shell completions.
 
 The shell runs dwctl with VARIABLE set and the words up to the cursor as arguments. The last one is being typed, and
-may be empty. Each line of the answer is a word, a tab and a description.
+may be empty. Each line of the output is a word, a tab and a description.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
-"""What wrong options raise; typer does not export it by name."""
+"""The exception for invalid options. typer does not export it by name."""
 HELP = ("--help", "-h")
 
 Load = Callable[[str], typer.Typer]
@@ -46,7 +46,7 @@ def run(load: Load, words: Sequence[str]) -> int:
 
 
 def asks_for_help(command: Any, words: Sequence[str]) -> bool:
-    """Whether -h or --help stands there as an option, and not as the value of one."""
+    """Returns whether -h or --help appears as an option, and not as the value of one."""
     valued = {name for one in command.params if not getattr(one, "is_flag", True) for name in one.opts}
     remaining = iter(words)
     for word in remaining:
@@ -58,7 +58,7 @@ def asks_for_help(command: Any, words: Sequence[str]) -> bool:
 
 
 def _usage_hint(name: str, command: Any) -> str:
-    """Gives an example only of a verb that changes nothing, for people paste what a hint says."""
+    """Returns a hint. Only read-only verbs get an example, because people paste hints."""
     from dwctl.cmdline.pages import page_of
 
     see = f"see `{name} --help`"

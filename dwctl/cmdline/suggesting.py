@@ -1,4 +1,4 @@
-"""Guesses what somebody meant who wrote a noun or a verb that does not exist."""
+"""Suggests commands for an unknown noun or verb."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SYNONYMS = {
     "show": ("status", "stat"),
     "status": ("show", "list"),
 }
-"""The words of other tools, and ours for the same."""
+"""Maps the words of other tools to those of dwctl."""
 
 
 def suggestions(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:

@@ -1,1 +1,1 @@
-"""One module a noun; a function a verb."""
+"""The commands, grouped like the packages of dwd. Each noun is a module or a package, and each verb is a function."""

@@ -1,4 +1,4 @@
-"""What a copy has done so far. All its threads write here."""
+"""Tracks the progress of a copy across all its threads."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFoun
 
 NAMED_MAX = 10
 TROUBLES_MAX = 1_000
-"""So many failures are no accident, and end the copy."""
+"""This many failures suggest a common cause, and end the copy."""
 _OF_ONE_FILE = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
 _OF_ALL = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS})
 
 
 class Tally:
-    """`show` is told how many bytes were dealt with since the last time, and how many files there were in all."""
+    """The counters of a copy. `show` receives the bytes processed since its last call, and the total of files."""
 
     def __init__(self, show: Callable[[int, int], None]) -> None:
         self.copied = self.copied_bytes = self.same = self.skipped = self.failed = 0
@@ -82,7 +82,7 @@ class Tally:
 
 
 class Meter:
-    """Tells the tally of one file's bytes. It tells each byte once, however often that is sent."""
+    """Reports one file's bytes to `CopyProgress`. Each byte counts once, however often it is sent."""
 
     def __init__(self, tally: Tally) -> None:
         self._tally = tally

@@ -1,4 +1,4 @@
-"""Finds the directory and the daemons that a command of `dwctl dev` means."""
+"""Selects the directory and the daemons that a `dwctl dev` command applies to."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ DirOption = Annotated[Path | None, typer.Option("--dir", help="The cluster's dir
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Chosen:
-    """Daemons of one cluster, and what people call them together."""
+    """The selected daemons of one cluster, with a label for messages."""
 
     folder: DevFolder
     plan: Plan

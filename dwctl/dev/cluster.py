@@ -155,7 +155,7 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
 
 
 def patience(seconds: float, shards: int) -> float:
-    """How long to wait for a cluster of so many shards, when one of a single shard is given `seconds`."""
+    """Returns the timeout for a cluster with this many shards, given `seconds` for a single shard."""
     return seconds + (shards - 1) * SHARD_SECONDS
 
 

@@ -29,7 +29,7 @@ _NAME = re.compile(r"[a-z][a-z0-9-]{0,31}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wish:
-    """What `dev up` was asked for. `nodes` are those of each region."""
+    """The arguments of `dev up` for a federation. `nodes` applies to each region."""
 
     regions: tuple[str, ...]
     witness: str = ""

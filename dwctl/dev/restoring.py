@@ -31,7 +31,7 @@ def founding_options(
 
 
 def restored_lines(document: Mapping[str, Any]) -> str:
-    """Returns what `dev up` says of a restore, if there was one."""
+    """Returns the lines that `dev up` prints about a restore, if there was one."""
     if (found := document.get("restore")) is None:
         return ""
     notes = "".join(f"  note        {note}\n" for note in found["notes"])
@@ -40,7 +40,7 @@ def restored_lines(document: Mapping[str, Any]) -> str:
 
 
 def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
-    """Returns the record of the restore once it is proven. Raises DwError where it failed or did not begin."""
+    """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
     with connected(read_cluster(folder.cluster)) as client:
         report("waiting for the restore to begin")
         job, told = _begun(client, folder), ""

@@ -1,7 +1,7 @@
-"""Collects the pieces of a support bundle, side by side and each within its own deadline.
+"""Collects the pieces of a support bundle concurrently, each with its own deadline.
 
-A node's pieces are asked for through the node that dwctl talks to. What fails that way is asked of the node itself,
-because a node that is cut off from the others is the one whose log matters most.
+A node's pieces are requested through the node that dwctl talks to. If that fails, dwctl asks the node directly, because
+the log of a partitioned node matters most.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ EVENTS_MAX = 1_000
 TEXT_COLUMNS = 120
 SETTINGS = "settings.json"
 NODE_PIECES = ("warnings.jsonl", "machine.json", SETTINGS, "stacks.txt", "log.jsonl", "metrics.txt")
-"""The most telling come first, in case the bundle fills up."""
+"""The most useful pieces come first, in case the bundle fills up."""
 
 
 class Collector:
-    """Fills one archive. `advance` is called once for each piece, whatever became of it."""
+    """Fills one archive. `advance` is called once for each piece, even if it fails."""
 
     def __init__(self, client: AdminClient, archive: Archive) -> None:
         self._client = client
@@ -46,7 +46,7 @@ class Collector:
         self._unreached: dict[NodeEntry, list[str]] = {}
 
     def collect(self, nodes: Sequence[NodeEntry], advance: Callable[[int, int], None]) -> None:
-        """Tells `advance` how many pieces are done, and of how many."""
+        """Collects all pieces, and passes the finished and total counts to `advance`."""
         work = [partial(self._cluster_piece, *one) for one in _questions(self._client)]
         work += [partial(self._node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
         _side_by_side(work, advance)

@@ -1,1 +1,1 @@
-"""dwctl metrics: the verbs that ask the history of metrics, and how its answers are shown."""
+"""dwctl metrics: queries stored metrics, and shows them as tables and graphs."""

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.5
 ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
-"""Far more than the cluster keeps, so that it sees whole any secret that it has to take out."""
+"""This is far more than the cluster stores, so that no secret is cut in two before the cluster redacts it."""
 
 
 class Follower:
@@ -121,7 +121,7 @@ class Follower:
             self._unreported = word
 
     def _is_cancelled(self, client: AdminClient, path: str) -> bool:
-        """Goes by the step, because a cancelled run still runs its undo scripts. Without an answer a script goes on."""
+        """Checks the step, because a cancelled run still runs undo scripts. A script continues if no node answers."""
 
         def ask(node: AdminClient) -> bool:
             request = node.runbooks_pb.GetRunbookRunRequest(job=self._job, brief=True)
@@ -138,7 +138,7 @@ class Follower:
 def run_script(
     script: str, environment: Mapping[str, str], seconds: float, cancelled: Callable[[], bool] = lambda: False
 ) -> tuple[int, str] | None:
-    """Returns the exit code and the output. A late or cancelled one is ended with its children, and gives None."""
+    """Returns the exit code and the output. On timeout or cancellation, kills the process tree and returns None."""
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(

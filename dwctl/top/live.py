@@ -25,7 +25,7 @@ LATE_SECONDS = 3.0
 
 
 class Asker:
-    """Runs through the answers in a thread, and keeps the newest."""
+    """Polls the cluster in a thread, and keeps the newest response."""
 
     def __init__(self, answers: Iterator[diagnosis_pb2.Overview | DwError], screen: Screen) -> None:
         self._newest: deque[diagnosis_pb2.Overview | DwError] = deque(maxlen=1)

@@ -1,1 +1,1 @@
-"""What the verbs of upgrades share: finding a node that knows them, and their pages."""
+"""Helpers of `dwctl upgrade`: they find a node that supports upgrades, wait for rollbacks and render pages."""

@@ -1,4 +1,4 @@
-"""Finds a node that knows upgrades. Release 1.0 does not, so on the way from it and back only some nodes do."""
+"""Finds a node with the upgrade API. Release 1.0 lacks it, so only some nodes have it while 1.0 is in the cluster."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RETURN_SECONDS = 180.0
 
 @contextmanager
 def knowing(context: str | None) -> Iterator[AdminClient]:
-    """Yields a client on a node that knows upgrades. Raises VersionRefused where none answers, and as `admin` does."""
+    """Yields a client for a node with the upgrade API. Raises VersionRefused if none answers, and as `admin` does."""
     with admin(context) as first, _hop(first) as client:
         yield client
 
@@ -54,7 +54,7 @@ def _hop(first: AdminClient) -> Iterator[AdminClient]:
 
 
 def upgrade_status(first: AdminClient, number: int = 0) -> upgrades_pb2.UpgradeStatus:
-    """Where no node knows upgrades, it tells what the nodes and the jobs show."""
+    """Returns the status. If no node has the upgrade API, derives it from the nodes and the jobs."""
     try:
         with _hop(first) as client:
             request = client.upgrades_pb.ShowUpgradeRequest(number=number)

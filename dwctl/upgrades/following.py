@@ -1,4 +1,4 @@
-"""What following an upgrade adds to following its job: a rollback is over only once its last node is back."""
+"""Waits for the nodes after an upgrade's job ends, because a rollback is complete only once its last node is back."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ ROLL, ROLLBACK = "upgrade.roll", "upgrade.rollback"
 
 @contextmanager
 def following(context: str | None, client: AdminClient, target: str = "") -> Iterator[More]:
-    """Stands around the job of an upgrade to `target`, or of the newest one.
+    """Wraps the job of an upgrade to `target`, or of the newest upgrade.
 
-    It yields the `more` for the job of a rollback, which waits for the nodes that are up now. It waits for them itself
-    when an upgrade fails by going back.
+    Yields the `more` callback for a rollback job, which waits for the nodes that are up now. Waits for them itself when
+    an upgrade fails and rolls back.
     """
     before = upgrade_status(client)
 

@@ -1,1 +1,4 @@
-"""Finds known vulnerabilities in what dwd depends on: inventory, advisories, verdict and reports."""
+"""Finds known vulnerabilities in the dependencies of dwd.
+
+A node's own scan starts in `watch`, dwctl's in `inputs`, and calls enter at `rpc.servicer`.
+"""

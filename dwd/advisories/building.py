@@ -44,7 +44,7 @@ def write_key(path: Path) -> str:
 
 
 async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:
-    """Replaces `out` only with a whole database. Raises InvalidArgument, Unavailable, StorageFailed."""
+    """Replaces `out` only with a complete database. Raises InvalidArgument, Unavailable, StorageFailed."""
     key = read_signing_key(key_file, keygen="dwctl security advisories keygen")
     advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
     products = list(PRODUCTS.values()) if nvd else []
@@ -60,7 +60,7 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
 
 
 def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
-    """Returns the advisories and the time of the last change. One unreadable record spoils all: it may be ours."""
+    """Returns the advisories and the time of the last change. Any unreadable record is fatal: it may affect dwd."""
     found: list[Advisory] = []
     newest = 0
     try:

@@ -1,4 +1,4 @@
-"""What a node knows of its own supply chain. It imports little, because most nodes start without a source."""
+"""Keeps a node's own components and last scan. It imports little, because most nodes have no advisory source."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Own:
         self._standing: Callable[[], NodeScan | None] | None = None
 
     async def components(self) -> tuple[Component, ...]:
-        """Looks once. An update on the disk mends nothing until the daemon is started anew."""
+        """Lists the components once. An update on disk fixes nothing until the daemon restarts."""
         self._components = self._components or await asyncio.to_thread(_installed)
         return self._components
 
@@ -41,7 +41,7 @@ class Own:
         return self._standing() or NodeScan(node=self.node, verdict=Verdict.UNKNOWN, is_configured=True, doubts=(why,))
 
     def follow(self, standing: Callable[[], NodeScan | None]) -> None:
-        """Tells of a worker's scans, also in gauges. A node without a source has none, and so raises no alert."""
+        """Publishes a worker's scans, also as gauges. A node without a source has none, and so raises no alert."""
         self._standing = standing
         _FAILING.watch(self._failing)
         _UNKNOWN.watch(lambda: float(bool(self.last_scan().doubts)))

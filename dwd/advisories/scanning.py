@@ -1,4 +1,4 @@
-"""Reads the files of a scan and asks its source. The nodes and dwctl both scan through this."""
+"""Loads the input files and the advisories of a scan, for both the nodes and dwctl."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Offline:
 
 
 async def knowledge_of(source: Offline | Online, components: Sequence[Component], now_unix_ms: int) -> Knowledge:
-    """Whatever is wrong with the source becomes a doubt. Raises InvalidArgument for a key that is none."""
+    """Loads advisories. A faulty source marks them as incomplete. Raises InvalidArgument for a malformed key."""
     if isinstance(source, Online):
         return await ask(source, components)
     return await asyncio.to_thread(_consult, source, components, now_unix_ms)

@@ -25,7 +25,7 @@ from dwd.base.evidence_packages import (
 from dwd.base.units import KIB
 
 PIECE_BYTES = 64 * KIB
-"""So much is compressed in one turn of the event loop, and about so much is sent at a time."""
+"""This much is compressed in one turn of the event loop, and about as much is sent at a time."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +35,7 @@ class Member:
     name: str
     content: Callable[[], AsyncGenerator[bytes, None]]
     samples: tuple[Sample, ...] = ()
-    """What a report says of it."""
+    """The samples that a report shows for this file."""
 
 
 async def packed(
@@ -66,7 +66,7 @@ async def packed(
 
 
 def holding(name: str, content: bytes, *samples: Sample) -> Member:
-    """Returns a member whose content is at hand."""
+    """Returns a member whose content is already in memory."""
 
     async def whole() -> AsyncGenerator[bytes, None]:
         yield content

@@ -1,1 +1,4 @@
-"""The audit trail: a chain of records in a Raft group of its own. See docs/design/audit.md."""
+"""Records the audit log: a hash chain of records in its own Raft group. See docs/design/audit.md.
+
+A request enters at `hook.request_auditor`. `recorder` appends its event, and `reader` reads the log.
+"""

@@ -1,13 +1,13 @@
-"""Makes the trail's key and its group, once, when control has reached the version for it.
+"""Creates the audit log's key and Raft group, once, when the control group has reached the required version.
 
-    1. the leader of control keeps a new key in control, and names itself the founder
-    2. the founder makes the group, with itself as the only voter
-    3. the founder tells control that the group exists
+    1. the control leader stores a new key in the control group, and names itself the bootstrap node
+    2. that node creates the audit group, with itself as the only voter
+    3. that node tells the control group that the audit group exists
 
-Invariant: there is never a second group. Only the founder makes one, and it takes neither members nor records before
-step 3. So a founder that loses its disk before then can begin anew, and one that was removed can be replaced.
+Invariant: there is never a second group. Only the bootstrap node creates one, which accepts no members or records
+before step 3. So a node that loses its disk before then can start again, and a removed one can be replaced.
 
-A restart takes step 3 back after all replicas were lost. The founder then appends its note before it does that step.
+A restart undoes step 3 after all replicas were lost. The node then appends its note before it repeats that step.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Founding:
     former: tuple[FormerKey, ...] = ()
     restarts: int = 0
     note: bytes = b""
-    """The act that tells of a restart. Only batches that were on their way to the lost group can precede it."""
+    """The event that records a restart. Only batches that were in flight to the lost group can precede it."""
 
 
 class FoundingHost(Protocol):
@@ -52,7 +52,7 @@ class FoundingHost(Protocol):
 
 
 class Founder:
-    """Worker "audit.found". Changes of control wake it."""
+    """The worker "audit.found". Changes in the control group wake it."""
 
     name = "audit.found"
 
@@ -73,7 +73,7 @@ class Founder:
     async def _found(self) -> None:
         own = Founding(node=self._node, at_ms=self._clock.unix_ms())
         claim = await self._claims.find(NAME)
-        if await self._groups.find(NAME) is not None:  # this node's copy of control was behind
+        if await self._groups.find(NAME) is not None:  # the local control state was stale
             return
         if claim is None or self._meta.view.topology().node(NodeId(claim.value.node)) is None:
             if not self._meta.leads(CONTROL_GROUP):
@@ -98,7 +98,7 @@ class Founder:
 
 
 class Restart:
-    """Has a new group founded, with the same key."""
+    """Requests a new audit group with the same key."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -106,17 +106,17 @@ class Restart:
         self._groups = Records(FOUNDED_KIND, Founding, meta=meta, clock=clock)
 
     def count(self) -> int:
-        """Returns how many restarts there were, by this node's copy of control."""
+        """Returns the number of restarts, according to the local copy of the control state."""
         return sum(kept.value.restarts for kept in self._groups.known(self._meta.view))
 
     async def founded(self) -> Kept[Founding] | None:
-        """Returns the record of the present group, or None while one is being founded. Raises Conflict."""
+        """Returns the record of the current group, or None while one is being created. Raises Conflict."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             raise too_early("a restart of the audit trail", RENEWAL_VERSION)
         return await self._groups.find(NAME)
 
     async def order(self, founded: Kept[Founding], founder: NodeId, note: Act) -> None:
-        """The caller has made sure that this group has no replica. Raises Conflict if another was founded since."""
+        """Requests the restart. The group must have no replica left. Raises Conflict if a newer group exists."""
         claim = await self._claims.find(NAME)
         if claim is None:
             raise InvariantViolation("the audit trail has a group, and no key")

@@ -1,4 +1,4 @@
-"""Puts the trail of one node together."""
+"""Builds the audit log components of one node."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WRONG_ACTION = "audit:ReplicaWrong"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrailParts:
-    """`founder` and `rooting` are workers."""
+    """The audit log components of one node. The `Bootstrapper` and the `RootSigner` are workers."""
 
     recorder: Recorder
     reader: Reader
@@ -38,7 +38,7 @@ class TrailParts:
         return cls(recorder=recorder, reader=reader, founder=founder, rooting=rooting, clock=clock)
 
     def found_wrong(self, group: GroupId, why: str) -> None:
-        """Tells the trail that its replica on this node was wrong, because mending it leaves no other trace."""
+        """Records that the local replica of the audit log was wrong, because its repair leaves no other evidence."""
         if group == AUDIT_GROUP:
             metrics.CHAIN_BREAKS.add()
             now_ms = self.clock.unix_ms()

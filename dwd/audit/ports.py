@@ -1,4 +1,4 @@
-"""What the rest of the daemon asks of the audit trail. The twin of both ports is `tests/twins/memory_trail.py`."""
+"""The interfaces through which the daemon writes and reads the audit log. The tests have an in-memory fake of both."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.audit.roots import Root
 
 
 class Trail(Protocol):
-    """Takes acts, on the event loop. An act may come as the bytes of `encode_act`."""
+    """Accepts audit events, on the event loop. An event may be passed already encoded."""
 
     def note(self, act: Act | bytes) -> None:
         """Never waits and never raises. The act is in the trail soon, or waits in this node's spool."""
@@ -29,10 +29,10 @@ class Trail(Protocol):
 
 
 class TrailReader(Protocol):
-    """Reads the trail from any node, and checks the hashes of what it returns.
+    """Reads the audit log from any node, and checks the hashes of what it returns.
 
     Every method raises Unavailable when no replica answers, and Corrupt ("audit.chain_broken") when none that answers
-    is sound. Only `head(fresh=True)`, `root_now` and `trim` wake the group or need its quorum.
+    is intact. Only `head(fresh=True)`, `root_now` and `trim` wake the group or need its quorum.
     """
 
     async def head(self, *, fresh: bool = False) -> Head:

@@ -1,7 +1,7 @@
 """Signs a Merkle root over each hour's records.
 
-The group itself makes the root when the first record of a later hour comes. This worker asks for it when none comes,
-and signs. An hour without records gets no root, so an idle cluster stays idle.
+The audit group computes the root when the first record of a later hour arrives. This worker requests the root if none
+arrives, and signs it. An hour without records gets no root, so an idle cluster stays idle.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.runtime.worker import Progress
 
 
 class Rooting:
-    """Worker "audit.roots". It works where the group is led."""
+    """The worker "audit.roots". It runs on the leader of the audit group."""
 
     name = "audit.roots"
     idle_seconds = 10.0
@@ -45,7 +45,7 @@ class Rooting:
         return Progress.IDLE
 
     async def cover(self, head: TrailHead) -> None:
-        """Has all records up to this head covered by signed roots. Any node may, and several at once."""
+        """Covers all records up to this head with signed roots. Any node may call it, also concurrently."""
         if head.last > head.cut:
             await self._replicas.propose(CutRoot(through=head.last))
             head = await self._replicas.head()

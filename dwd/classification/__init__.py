@@ -1,1 +1,4 @@
-"""Data classes: who gives them, what they refuse on write, and how data of a class is disposed of."""
+"""Assigns data classes, checks writes against them, and disposes of classified data.
+
+Changes enter at `classifier`, writes at `write_screen`, and disposals at `disposal.job`.
+"""

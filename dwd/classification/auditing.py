@@ -1,4 +1,4 @@
-"""Says what the audit trail must record because of data classes."""
+"""Decides which requests must be audited because of data classes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _ABOUT_ONE_OBJECT = frozenset({Effect.READ, Effect.WRITE, Effect.DELETE})
 
 
 def demand(view: ControlView, request: Request) -> Audit:
-    """A door does not know an object's tags, and a listing may show any key. In doubt, the class is taken to apply."""
+    """Returns the audit level. A class counts if it may apply: tags are unknown here, and listings show any key."""
     classification = view.classification(request.bucket[:64])  # a longer name is no bucket's, and must not be cached
     if classification is UNCLASSIFIED:
         return Audit.OFF

@@ -1,7 +1,7 @@
-"""Changes the labels, retentions and legal holds of buckets, also of deleted ones, and those for all buckets.
+"""Changes the labels, retentions and legal holds of single buckets, including deleted ones, and of all buckets.
 
-Every change names the document that it replaces, so that two operators cannot undo each other. A change of several
-buckets is judged for all of them first, and then made one by one. Where it breaks off, it can be repeated.
+Every change names the document that it replaces, so that two operators cannot undo each other. A change to several
+buckets is validated for all of them first, and then applied one by one. It can be repeated if it is interrupted.
 """
 
 from __future__ import annotations
@@ -50,12 +50,12 @@ class Change:
     before: Classification
     after: Classification
     gains_lock: bool
-    """The bucket gets versioning and object lock for it. Neither can be taken back."""
+    """The change enables versioning and object lock on the bucket. Neither can be undone."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Stored:
-    """A classification as control has it: the document of a bucket's `row`, or else a record of that `revision`."""
+    """A stored classification: the document of a bucket's `row`, or else a control record with that `revision`."""
 
     value: Classification
     row: BucketRow | None = None
@@ -86,7 +86,7 @@ class Classifier:
         return (kept if self._has_records() else {}) | dict(await in_turns(collect(found, 16)))
 
     async def for_all_buckets(self) -> Classification:
-        """Returns the retentions and holds that a bucket takes over with their class."""
+        """Returns the retentions and legal holds that a bucket inherits with their class."""
         return changes.adopting((await self._stored(ALL_BUCKETS)).value, (await self.classified()).values())
 
     async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
@@ -148,7 +148,7 @@ class Classifier:
         return [replace(one, after=await self._make(one.bucket, edit)) for one in judged]
 
     async def _adopt(self) -> None:
-        """Takes into the cluster's record what an earlier release kept in buckets alone, before a change drops it."""
+        """Copies into the cluster's record what an earlier release stored only in buckets, before a change drops it."""
 
         async def attempt() -> None:
             old = await self._stored(ALL_BUCKETS)

@@ -1,8 +1,7 @@
-"""Looks at what is written: it refuses data without a class (SOC 2) and stray card numbers (PCI-DSS), and has the
-detectors look at samples.
+"""Inspects writes: refuses unclassified data (SOC 2) and stray card numbers (PCI-DSS), and samples for detectors.
 
-Invariants: a body that holds a refused number raises before it ends, so it never becomes an object. The detectors
-neither delay nor refuse a write. A bucket that asks for none of this costs two look-ups in memory.
+Invariants: a body with a refused number raises before it ends, so it never becomes an object. The detectors neither
+delay nor refuse a write. A bucket that uses none of this costs two look-ups in memory.
 """
 
 from __future__ import annotations
@@ -38,14 +37,14 @@ UNCLASSIFIED, CARD_NUMBER = "classification.required", "classification.card_numb
 INLINE_BYTES_MAX = 8 * KIB
 """More than this is scanned on a thread."""
 SAMPLES_AT_ONCE = 4
-"""While the detectors have so many samples, they are given no more."""
+"""The detectors get no more samples while this many are pending."""
 
 _log = structlog.get_logger("dwd.classification")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Duties:
-    """What the settings ask of the writes into one bucket."""
+    """The rules that the settings impose on writes to one bucket."""
 
     needs_class: bool = False
     refuses_cards: bool = False
@@ -157,7 +156,7 @@ class WriteScreen:
 
 
 class _Passing:
-    """A body that is looked at while it passes."""
+    """A body that is inspected as it streams."""
 
     def __init__(self, body: Body) -> None:
         self._body = body

@@ -1,1 +1,4 @@
-"""Enforces frameworks of compliance at the doors, tests that it does, and keeps the history of each check."""
+"""Enforces compliance frameworks on every API, tests that enforcement, and keeps the history of each check.
+
+A request enters at `enforcer`. `worker` runs the periodic checks.
+"""

@@ -1,7 +1,7 @@
-"""Attempts forbidden things at this node's own doors.
+"""Sends forbidden requests to this node's own APIs, to test that they are refused.
 
-A canary's key exists in the memory of this node, for one self-test. Its user owns nothing, and it names only a key that
-no object has. So it changes nothing and learns nothing, even where every enforcer fails.
+The client's key exists only in this node's memory, for one self-test. Its user owns nothing, and it names only an
+object that does not exist. So it changes nothing and learns nothing, even if all enforcement fails.
 """
 
 from __future__ import annotations
@@ -38,28 +38,28 @@ ATTEMPT_SECONDS = 15.0
 _OPERATOR = f"operator/{NAME}"
 
 AdminDoor = Callable[[str, Mapping[str, object], bool], Awaitable[None]]
-"""Takes a method and its fields through the checks of the admin API, as the operator NAME. Only with True is the method
-then carried out. Raises what refuses it.
+"""Runs a method and its fields through the checks of the admin API, as the operator NAME. The method is executed only
+if the flag is True. Raises the error that refuses it.
 """
 
 
 class Persona(Enum):
-    """Each has what those before it have."""
+    """The identities of the client. Each has the rights of those before it."""
 
     STRANGER = auto()
-    """Does not sign."""
+    """Sends unsigned requests."""
     SHARED_KEY = auto()
     PERSON = auto()
     """The key is assigned to a person."""
     GRANTED = auto()
     """The person is custodian of the keys under PREFIX, for the purpose operations."""
     OWNER = auto()
-    """The bucket's own rules let it in. A write of this one must carry `If-Match`, so that it cannot succeed."""
+    """The bucket's own rules admit it. Its writes must carry `If-Match`, so that they cannot succeed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class S3Door:
-    """Where this node's S3 listener is. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
+    """This node's S3 listener. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
 
     address: str
     region: str
@@ -68,16 +68,14 @@ class S3Door:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """`code` is that of the error, and `admitted` says whether all checks of the seam let the request pass."""
+    """A response. `code` is the error code, and `admitted` says whether the request passed all middleware checks."""
 
     code: str
     admitted: bool
     request_id: str = ""
 
     def require(self, expected: CheckId | str, what: str) -> str:
-        """Returns the proof that `what` was refused. Raises NotRefused, and Unavailable where something else came
-        between.
-        """
+        """Returns the proof that `what` was refused. Raises NotRefused, or Unavailable after an unrelated failure."""
         if self.code == (REFUSAL + expected if isinstance(expected, CheckId) else expected):
             return f"{what} was refused ({self.code})"
         if self.admitted:
@@ -91,7 +89,7 @@ def canary_key() -> str:
 
 
 class Canary:
-    """One self-test runs at a time. The node sets both doors once they are open."""
+    """Runs one self-test at a time. The node sets the S3 and admin endpoints once they are open."""
 
     def __init__(self, *, seam: Seam, register: Register, sessions: Sessions, clock: Clock) -> None:
         self._seam, self._register, self._sessions, self._clock = seam, register, sessions, clock
@@ -121,7 +119,7 @@ class Canary:
     async def send(
         self, keys: Keys | None, bucket: str, request: S3Request, *, plain: bool = False, presigned: bool = False
     ) -> Answer:
-        """Sends over the network. Raises Unavailable where the door cannot be reached or fails."""
+        """Sends a request over the network. Raises Unavailable if the listener is unreachable or fails."""
         door, now = self.s3_door, self._clock.unix_ms() // 1_000
         if door is None or not (plain or door.pin):
             hint = "name a certificate under [tls] in the settings of every node"
@@ -161,7 +159,7 @@ class Canary:
     async def call(
         self, method: str, fields: Mapping[str, object], *, carry_out: bool = False, idle_ms: int = 0
     ) -> Answer:
-        """Calls the admin API as an operator who was idle for so long, and has a grant for the bucket in `fields`."""
+        """Calls the admin API as an operator with the given idle time and a grant for the bucket in `fields`."""
         if self.admin_door is None:
             raise Unavailable("compliance.no_door", "the admin API is not open yet")
         self._sessions.canaries[_OPERATOR] = self._clock.unix_ms() - idle_ms

@@ -1,10 +1,10 @@
-"""Keeps the state of each check, and its history, in records of control.
+"""Stores the status and the history of each check in the control group.
 
-    compliance.sheet/FRAMEWORK/BUCKET/           how the checks stand; BUCKET is * for the cluster
-    compliance.history/FRAMEWORK/BUCKET/TIME     how they stood from then on
-    compliance.search/FRAMEWORK/BUCKET/          how far the search for plaintext is; it goes with the sheet
+    compliance.sheet/FRAMEWORK/BUCKET/           the current `ScopeStatus`; BUCKET is * for the cluster
+    compliance.history/FRAMEWORK/BUCKET/TIME     the states from that time on
+    compliance.search/FRAMEWORK/BUCKET/          the progress of the search for plaintext; removed with the status
 
-Invariants: a sheet and the entries that lead to it change together, and only on top of the sheet that was read.
+Invariants: a status and its history entries change together, and only if the status is unchanged since it was read.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
 
 SHEETS, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000
-"""Of one scope. Only a change makes an entry, and the audit trail keeps every change for its whole retention."""
+"""The limit for one scope. Only a change adds an entry, and the audit log keeps all changes for its whole retention."""
 CLUSTER = "*"
 
 
 class Ledger:
-    """Implements `CheckHistory`. Every call raises what asking control raises, except `known`."""
+    """Implements `CheckHistory`. Every method except `known` raises the errors of a call to the control group."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -48,7 +48,7 @@ class Ledger:
         self._entries = Records(HISTORY, Entry, meta=meta, clock=clock)
 
     def known(self, scope: Scope) -> Kept[Sheet] | None:
-        """Returns the sheet as this node's copy has it."""
+        """Returns the local copy of the scope's status."""
         return next(iter(self._sheets.known(self._meta.view, folder_of(scope))), None)
 
     async def find(self, scope: Scope) -> Kept[Sheet] | None:
@@ -58,7 +58,7 @@ class Ledger:
         return [kept.value async for kept in self._sheets.each(prefix)]
 
     async def write(self, scope: Scope, old: Kept[Sheet] | None, new: Sheet | None, *events: RecordEvent) -> None:
-        """Replaces a sheet; None closes the scope. Raises Conflict meta.record_changed where another was faster."""
+        """Replaces the status; None closes the scope. Raises Conflict meta.record_changed after a concurrent write."""
         folder, now = folder_of(scope), new.looked_ms if new else self._clock.unix_ms()
         entries = entries_between(old.value if old else None, new, now)
         records = (
@@ -129,5 +129,5 @@ def folder_of(scope: Scope) -> str:
 
 
 def _prefixes(scope: Scope) -> tuple[str, ...]:
-    """A bucket is also under what the cluster enables, and the cluster stands for all its buckets."""
+    """Returns the prefixes to read. A bucket's scope includes the cluster's, and the cluster's includes all buckets."""
     return (folder_of(scope), folder_of(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)

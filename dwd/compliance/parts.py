@@ -1,4 +1,4 @@
-"""What the verbs of compliance work with on a node."""
+"""The components that the compliance API uses on a node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps who holds which key, who has which grant, and the uses of emergency access."""
+"""Stores the owners of keys, their grants, and the uses of emergency access."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ from dwd.validation.names import NAME_CHARACTERS_MAX
 from dwd.validation.rules import form, length
 
 GRANTS_PER_PERSON_MAX = 50
-"""In one bucket. Each request of that person looks through them."""
+"""The limit for one bucket. Each request of that person scans these grants."""
 REVIEWED_KEPT = 300
-"""Older uses of emergency access stand in the audit trail only."""
+"""Older uses of emergency access remain only in the audit log."""
 REASON_CHARACTERS_MIN = 10
 PERSON = declare(
     TextField(
@@ -46,7 +46,7 @@ PERSON = declare(
 
 
 class Register:
-    """Questions of the doors are answered from memory. Changes raise what proposing to control raises."""
+    """Answers access checks from memory. Changes raise the errors of a proposal to the control group."""
 
     def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
         self._meta, self._clock = meta, clock
@@ -55,7 +55,7 @@ class Register:
         self.emergencies = SealedRecords("compliance.emergency", Grant, meta=meta, clock=clock, ring=ring)
         self.canary_holders: dict[str, Holder] = {}
         self.canary_grant: Grant | None = None
-        """This and `canary_holders` are what a running self-test has. Only this node knows them."""
+        """The grant of a running self-test. Like its key holders, it exists only on this node."""
 
     def person(self, who: str, credential: str) -> Holder | None:
         """Returns the person behind a request: an operator's certificate names one, and a key must be assigned."""
@@ -79,7 +79,7 @@ class Register:
         return choose(need, grants, lambda: self._in_force(self.emergencies, need))
 
     async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
-        """Says whose an access key or a token is. Raises InvalidArgument, NotFound, Conflict."""
+        """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""
         PERSON.check(person)
         _require_ordinary(purpose)
         if not await self._exists(credential):
@@ -95,7 +95,7 @@ class Register:
         return await self.holders.update(credential, assigned)
 
     async def grant(self, wish: Grant, seconds: int) -> Grant:
-        """Gives a grant for so long, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
+        """Adds a grant for `seconds`, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
         _require_ordinary(wish.purpose)
         made = await self._made(wish, seconds)
         held = [one async for _, one in self.grants.each(f"{made.bucket}/{made.person}/")]
@@ -140,7 +140,7 @@ class Register:
         return await self.emergencies.update(found.name, lambda kept: _ended(kept or found, now))
 
     async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
-        """Records what another person makes of it, and ends it. Raises NotFound, PermissionDenied, Conflict."""
+        """Records another person's review, and ends the access. Raises NotFound, PermissionDenied, Conflict."""
         note = kept_remark(note, "compliance.bad_text", "a note")
         found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
         if by in {found.person, found.by}:
@@ -157,7 +157,7 @@ class Register:
         return await self.emergencies.update(found.name, reviewed)
 
     async def sweep(self) -> None:
-        """Removes the records of keys and buckets that are gone, grants that are over, and the oldest reviews."""
+        """Removes the records of deleted keys and buckets, expired grants, and the oldest reviews."""
         view, now = self._meta.view, self._clock.unix_ms()
         async for name, _ in self.holders.each():
             if view.access_key(name).key is None and view.api_token(name) is None:

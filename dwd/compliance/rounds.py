@@ -1,4 +1,4 @@
-"""The worker by which the leader of control assesses every scope. Its gauges feed the alerts."""
+"""Assesses every scope, on the control leader. Its gauges feed the alerts."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _UNREVIEWED = gauge(
 
 
 class Rounds:
-    """The worker "compliance.checks". Each call assesses one scope. With nothing enabled it asks nobody."""
+    """The worker "compliance.checks". Each call assesses one scope. It sends nothing while no framework is enabled."""
 
     name = "compliance.checks"
     idle_seconds = 30.0
@@ -64,16 +64,16 @@ class Rounds:
 
     @contextmanager
     def exported(self) -> Iterator[None]:
-        """Feeds the gauges meanwhile."""
+        """Exports the gauges while the context is open."""
         with ExitStack() as stack:
             stack.callback(_VIOLATED.watch(self._violated))
             stack.callback(_UNREVIEWED.watch(self._unreviewed))
             yield
 
     async def _settle(self, scope: Scope) -> None:
-        """Assesses a scope, or ends its history if a verb disabled it. Switching it off by hand ends nothing."""
+        """Assesses a scope, or ends its history if the API disabled it. Switching it off by hand ends nothing."""
         if scope in switches_of(self._meta.view).scopes:
-            if scope not in self._violations:  # it has no sheet, so no verb has enabled it here
+            if scope not in self._violations:  # it has no status, so the API never enabled it here
                 await self._watch.take_over(scope)
             self._violations[scope] = _violations(await self._assessor.assess(scope))
         elif (expected := self._watch.look()[0]) is None or scope in Switches(expected.texts()).scopes:

@@ -1,4 +1,4 @@
-"""Records that nobody can forge by editing the database: the secret of each is the digest of its body."""
+"""Records that cannot be forged by editing the database: each stores the digest of its body as its secret."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OPENED_MAX = 4_096
 
 
 class SealedRecords(Generic[V]):
-    """The records of one kind. One whose seal does not hold counts as absent."""
+    """The records of one kind. A record whose digest does not match counts as absent."""
 
     def __init__(self, kind: str, shape: type[V], *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
         self._folder, self._shape, self._meta, self._clock = f"{kind}/", shape, meta, clock
@@ -31,7 +31,7 @@ class SealedRecords(Generic[V]):
         self._opened: dict[str, tuple[tuple[RecordRow, ...], dict[str, V]]] = {}
 
     def known(self, prefix: str = "") -> dict[str, V]:
-        """Returns by name the first page of this node's copy. Nothing is opened again until a record changes."""
+        """Returns the first page of the local copy, by name. The result is cached until a record changes."""
         rows = self._meta.view.records(self._folder + prefix)
         seen, values = self._opened.get(prefix, (None, {}))
         if seen is not rows:
@@ -42,7 +42,7 @@ class SealedRecords(Generic[V]):
         return values
 
     async def each(self, prefix: str = "") -> AsyncIterator[tuple[str, V]]:
-        """Yields names and values as control has them now. Afterwards this node's copy is as new."""
+        """Yields the current names and values from the control group. The local copy is then equally recent."""
         after, more = "", True
         while more:
             query = ListRecords(prefix=self._folder + prefix, after=after, limit=100)
@@ -54,12 +54,12 @@ class SealedRecords(Generic[V]):
                     yield opened
 
     async def put(self, name: str, value: V, *, expected: int | None = None) -> None:
-        """Keeps a value. This node's copy has it on return."""
+        """Stores a value. The local copy has it on return."""
         await self._records.put(name, value, expected=expected, secret=hashlib.sha256(to_json(value)).digest())
         await self._records.find(name)
 
     async def update(self, name: str, change: Callable[[V | None], V]) -> V:
-        """Keeps what `change` makes of the value. It is called again whenever another writer came between."""
+        """Stores the result of `change`, which is called again after each concurrent write."""
         path = self._folder + name
 
         async def attempt() -> V:
@@ -76,7 +76,7 @@ class SealedRecords(Generic[V]):
         await self._records.find(name)
 
     async def remove_unchanged(self, name: str, seen: V) -> None:
-        """Leaves a record that has got another value since."""
+        """Removes the record only if its value is still `seen`."""
         row = await self._row(self._folder + name)
         if row is not None and self._open(row) == (name, seen):
             with suppress(Conflict):

@@ -1,1 +1,4 @@
-"""Keeps the audit trail for years and hands it out: sealed segments, anchors, exports and proofs."""
+"""Retains the audit log for years, in locked segments with external anchors.
+
+The worker in `archiver` writes segments. Reads enter at `full_log`, `exports` and `proofs`.
+"""

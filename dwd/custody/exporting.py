@@ -1,4 +1,4 @@
-"""Exports of the trail as streams of bytes. docs/design/audit-exports.md describes the formats."""
+"""Exports the audit log as a stream of bytes. docs/design/audit-exports.md describes the formats."""
 
 from __future__ import annotations
 
@@ -34,28 +34,28 @@ class Form(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Piece:
-    """The next bytes of an export. It spans `total` sequence numbers, and is past `done` of them; 0 tells no news."""
+    """The next bytes of an export, which has passed `done` of `total` sequence numbers. 0 means no progress update."""
 
     data: bytes
     records: int = 0
     done: int = 0
     total: int = 0
     stale: bool = False
-    """The trail has no quorum, so the export may lack newer records."""
+    """The audit group has no quorum, so the export may lack newer records."""
 
 
 async def export(history: History, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece, None]:
     """Yields the records that the query selects, oldest first.
 
-    JSON Lines that are only limited in time leave no record out between their first and their last, so that the chain
-    can be verified. They may hold a few acts from around the period therefore.
+    JSON Lines filtered only by time omit no record between the first and the last, so that the chain can be verified.
+    They may therefore include a few events from just outside the period.
     """
     selection = _selection(query)
     whole = form is Form.JSONL and not selection
     head, stale = await history.head()
     first, last = await _span(history, query, head)
     if whole and not stale and max(first, head.rooted + 1) <= last == head.last:
-        with suppress(DwError):  # a trail that cannot be written is exported all the same
+        with suppress(DwError):  # a log that cannot be written is still exported
             root = await history.reader.root_now()
             last = max(last, root.last) if root else last
     pages = history.pages(first, last) if whole else _selected(history, query, first, last)
@@ -142,5 +142,5 @@ def _selection(query: Query) -> str:
 
 
 def _plain(text: str) -> str:
-    """Quotes an odd text. Else the empty selection of "ann " would vouch that ann has done nothing."""
+    """Quotes unusual text. Otherwise an empty selection for "ann " would seem to prove that ann did nothing."""
     return text if re.fullmatch(r"[\w./:@-]+", text, re.ASCII) else ascii(text)

@@ -1,6 +1,6 @@
-"""Reads the whole trail: recent records from its group, and trimmed ones from sealed segments.
+"""Reads the whole audit log: recent records from its Raft group, and trimmed ones from archived segments.
 
-Invariant: no record is left out silently. Where a segment is missing or damaged, reading raises Corrupt.
+Invariant: no record is omitted silently. If a segment is missing or damaged, reading raises Corrupt.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from dwd.runtime.turns import in_turns
 
 PAGE_RECORDS = 1_000
 SEARCH_SECONDS = 2.0
-"""A query answers with what it has after so long, and with a cursor."""
+"""After this long, a query returns a partial result and a cursor."""
 WINDOW_RECORDS = 1 << 16
-"""Listings only go forwards. A search backwards lists the segments of so many records at a time."""
+"""Listings only go forwards, so a backward search lists the segments of this many records at a time."""
 
 
 class History:
-    """Every call raises what `TrailReader` and the vault raise."""
+    """Reads recent and archived records. Every call raises whatever `AuditReader` and `Archive` raise."""
 
     def __init__(self, *, cluster: ClusterId, reader: TrailReader, vault: Vault, clock: Clock) -> None:
         self.cluster, self.reader = cluster, reader
         self._vault, self._clock = vault, clock
 
     async def head(self) -> tuple[Head, bool]:
-        """Returns the head, and whether it may be stale. The trail can be read while its group has no quorum."""
+        """Returns the head, and whether it may be stale. The log stays readable while its group has no quorum."""
         try:
             return await self.reader.head(fresh=True), False
         except Unavailable:
@@ -73,7 +73,7 @@ class History:
             return await self._open(await anext(segments), first, last)
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = PAGE_RECORDS) -> Page:
-        """Answers as `TrailReader.query` does."""
+        """Runs a query as `AuditReader.query` does."""
         found: list[Record] = []
         deadline = self._clock.monotonic() + SEARCH_SECONDS
         while True:

@@ -1,4 +1,4 @@
-"""Puts together what a node has for keeping the trail."""
+"""Builds the audit retention components of one node."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from dwd.transfer.remotes import Remotes
 
 
 class Custody:
-    """`sealer` and `anchors` are workers. `recoveries` is as in `Reconciler`."""
+    """The retention components. `Archiver` and `Anchors` are workers. `Reconciler` explains `recoveries`."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Custody:
                         restarts=row.restarts,
                     )
                 case AnchorKind.TIMESTAMP:
-                    # A namesake may have had another authority.
+                    # An earlier anchor of this name may have had another authority.
                     folder = trail_name(f"stamps/{name}-{row.added_ms}", row.restarts) + "/"
                     return TimestampAnchor(url=row.place, authority=row.authority, folder=folder, vault=vault)
                 case _:

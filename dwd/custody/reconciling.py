@@ -1,10 +1,10 @@
-"""Lets sealing go on after a recovery, which may have lost records that were sealed already.
+"""Resumes archiving after a recovery, which may have lost records that were already archived.
 
-The trail then gives their numbers to other records. Locked segments cannot be replaced, so the new ones go into a
-folder of their own, from the first record that differs.
+The audit log then reuses their sequence numbers. Locked segments cannot be replaced, so new ones go into a separate
+folder, starting at the first record that differs.
 
-Invariant: only a recovery or a restart that control has on record begins a folder. Any other difference between the
-trail and its segments is an error.
+Invariant: only a recovery or restart recorded in the control group starts a folder. Any other difference between the
+log and its segments is an error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _log = structlog.get_logger("dwd.audit")
 
 
 class Reconciler:
-    """`recoveries` returns how often the cluster was recovered or the trail restarted."""
+    """Compares the log with its archive. `recoveries` counts the cluster's recoveries and the log's restarts."""
 
     def __init__(
         self, *, history: History, vault: Vault, trail: Trail, clock: Clock, recoveries: Callable[[], int]
@@ -34,13 +34,13 @@ class Reconciler:
         self._history, self._vault, self._trail, self._clock = history, vault, trail, clock
         self._recoveries = recoveries
         self._compared = (0, 0)
-        """After so many recoveries, the records up to this one were found equal."""
+        """A number of recoveries, and the last record that was found equal after them."""
 
     def is_due(self, state: VaultState) -> bool:
         return state.recoveries < self._recoveries()
 
     async def step(self) -> None:
-        """Compares one segment with the trail. After the last, or at a difference, it begins the new folder."""
+        """Compares one segment with the log. Starts the new folder after the last segment or at a difference."""
         recoveries, kept = self._recoveries(), await self._vault.open()
         if kept.value.recoveries >= recoveries:
             return
@@ -57,7 +57,7 @@ class Reconciler:
         await self._vault.branch(kept, first, recoveries)
 
     async def _compare(self, first: int, last: int) -> tuple[int, bool]:
-        """Returns how many records of a segment equal the trail's, and whether that is all of them."""
+        """Returns how many records of a segment match the log, and whether all do."""
         try:
             sealed = await self._history.sealed(first, last)
         except Corrupt as error:

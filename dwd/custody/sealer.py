@@ -1,6 +1,6 @@
-"""Copies records into sealed segments, keeps their locks as long as is set, and trims what is safely sealed.
+"""Archives records in locked segments, maintains their retention, and trims what is safely archived.
 
-Invariant: a record is trimmed only after its segment was read back, and the records in it gave the signed root.
+Invariant: a record is trimmed only after its segment was read back and its records matched the signed root.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ RELOCKS_A_TURN = 100
 
 
 class Sealer:
-    """Implements `Worker`, on the leader of the trail's group.
+    """A worker on the leader of the audit group.
 
-    `needed_from` returns the oldest record that has to stay in the group, if any does.
+    `needed_from` returns the oldest record that has to stay in the group, if any.
     """
 
     name = "audit.seal"
@@ -70,7 +70,7 @@ class Sealer:
         return Progress.BUSY
 
     async def seal(self, through: int) -> int:
-        """Seals the next segment, with no record after `through`. Returns the last sealed record. Any node may."""
+        """Archives the next segment, up to `through` at most, on any node. Returns the last archived record."""
         while self._reconciler.is_due(state := (await self._vault.open()).value):
             await self._reconciler.step()
         if state.sealed >= through:
@@ -89,7 +89,7 @@ class Sealer:
         return self._view.topology_or_none() is None or bool((known := self._view.federation()) and known.own.witness)
 
     async def _is_due(self, head: Head, sealed: int) -> bool:
-        """Only records under a signed root are sealed."""
+        """Returns whether a segment is due. Only records under a signed root are archived."""
         if not head.first <= sealed + 1 <= head.rooted:
             return False
         (oldest,) = await self._reader.read(sealed + 1, 1)

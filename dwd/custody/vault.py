@@ -1,9 +1,9 @@
-"""The bucket that holds sealed segments and time stamps under compliance lock, and what control remembers of it.
+"""The audit archive: a bucket of segments and time stamps under compliance lock, with state in the control group.
 
-It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is made at its first use.
+It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is created on first use.
 
 Invariant: only what this cluster wrote is ever listed. Administrators can write into any bucket, so each key ends in a
-tag that only the trail's secret yields, and of a key's versions the oldest counts. The lock keeps that one in place.
+tag derived from the audit log's secret, and only a key's oldest version counts. The lock protects that version.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _TAG_DIGITS = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Branch:
-    """After a recovery, the records from `first` on are sealed in a folder with this name in it."""
+    """After a recovery, the records from `first` on are archived in a folder whose name contains `name`."""
 
     name: str
     first: int
@@ -60,22 +60,22 @@ class VaultState:
     hold: str = ""
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
-    """Objects behind this key may still be locked as `years` and `hold` were before. None: no object is."""
+    """Objects after this key may still be locked with the previous `years` and `hold`. None means that none is."""
     expired: int = 0
     """The segments up to this record were deleted after their retention."""
     recoveries: int = 0
-    """The segments were compared with the trail after so many recoveries."""
+    """The number of recoveries when the segments were last compared with the log."""
     branches: tuple[Branch, ...] = ()
 
 
 def is_vault(view: ControlView, name: str) -> bool:
-    """Returns whether the bucket holds the sealed trail of this cluster, of another region, or of a backup."""
+    """Returns whether the bucket is the audit archive of this cluster, of another region, or of a backup."""
     row = view.bucket(name[:64]) if name.startswith(BUCKET_PREFIX) and name.isascii() else None
     return row is not None and row.owner == name
 
 
 class Vault:
-    """Every call raises what the object API and records raise."""
+    """The archive bucket. Every call raises whatever the object API and `Records` raise."""
 
     def __init__(self, *, meta: MetaClient, objects: Objects, reader: TrailReader, clock: Clock) -> None:
         self._meta, self._objects, self._reader, self._clock = meta, objects, reader, clock
@@ -83,7 +83,7 @@ class Vault:
         self._tag_secret = b""
 
     def state(self) -> VaultState:
-        """Returns what this node's copy of control says. It wakes nobody."""
+        """Returns the local copy of the state, without waking the control group."""
         return next((kept.value for kept in self._records.known(self._meta.view)), VaultState())
 
     async def current(self) -> VaultState:
@@ -96,7 +96,7 @@ class Vault:
         return entry.lock.hold or self._meta.view.classification(entry.bucket).keeps
 
     def years(self) -> int:
-        """Returns the retention. A setting that was lowered behind the API's back does not lower it."""
+        """Returns the retention. Lowering the setting outside the API does not shorten it."""
         return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
 
     async def open(self) -> Kept[VaultState]:
@@ -112,7 +112,7 @@ class Vault:
         return kept
 
     async def note_sealed(self, before: VaultState, last: int) -> int:
-        """Notes that a segment ends at this record. Returns the last sealed one: another node may be further."""
+        """Notes that a segment ends at this record. Returns the last archived record: another node may be ahead."""
 
         def sealed(old: VaultState | None) -> VaultState:
             old = old or VaultState()
@@ -121,7 +121,7 @@ class Vault:
         return (await self._records.update(_NAME, sealed)).sealed
 
     async def branch(self, kept: Kept[VaultState], first: int, recoveries: int) -> None:
-        """Has the records from `first` on sealed in a new folder. Raises Conflict if the state has changed."""
+        """Starts a new folder for the records from `first` on. Raises Conflict if the state has changed."""
         old, branch = kept.value, Branch(name=f"{self._meta.random_id():016x}", first=first)
         new = replace(old, sealed=first - 1, expired=min(old.expired, first - 1), recoveries=recoveries)
         await self._change(kept, replace(new, branches=(*old.branches, branch)))
@@ -135,7 +135,7 @@ class Vault:
         await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 
     async def set_hold(self, reason: str) -> VaultState:
-        """Places a legal hold on all that is and will be here. An empty reason releases it. `relock` applies that."""
+        """Sets a legal hold on all present and future objects. An empty reason releases it. `relock` applies it."""
 
         def held(old: VaultState | None) -> VaultState:
             old = old or VaultState()
@@ -156,7 +156,7 @@ class Vault:
         return entry
 
     async def entries(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
-        """Yields what `put` stored, by key, whatever was put over it or seems to have deleted it."""
+        """Yields what `put` stored, in key order, ignoring later versions and delete markers."""
         if not (bucket := self.state().bucket or (await self.current()).bucket):
             return
         request = VersionRequest(bucket=bucket, prefix=prefix, after_key=after, limit=200)
@@ -181,7 +181,7 @@ class Vault:
             return b"".join([bytes(chunk) async for chunk in chunks])
 
     async def relock(self, count: int) -> None:
-        """Gives the next so many objects the retention and the hold that are in force."""
+        """Applies the current retention and legal hold to the next `count` objects."""
         kept = await self.open()
         state, after = kept.value, None
         if state.relock_after is None:
@@ -195,7 +195,7 @@ class Vault:
         await self._change(kept, replace(state, relock_after=after))
 
     async def _change(self, old: Kept[VaultState] | None, new: VaultState) -> Kept[VaultState]:
-        """Raises Conflict meta.record_changed if another writer came between."""
+        """Replaces the state. Raises Conflict meta.record_changed after a concurrent write."""
         revision = await self._records.put(_NAME, new, expected=old.revision if old else ABSENT)
         return Kept(name=_NAME, value=new, revision=revision, sealed=b"")
 
@@ -213,7 +213,7 @@ class Vault:
         )
 
     async def _make(self, bucket: str) -> None:
-        """Every step may be repeated. The owner is a user of the same name, whom nobody can sign in as."""
+        """Creates the bucket in idempotent steps. Its owner is a user of the same name, who cannot sign in."""
         objects, owner = self._objects, Caller(user=bucket, access_key="", admin=True)
         with suppress(AlreadyExists):
             await self._meta.control(CreateUser(name=bucket, admin=False), deadline=self._deadline())

@@ -1,1 +1,4 @@
-"""Watches the requests of all doors for attacks, and slows or locks out whoever makes them."""
+"""Intrusion detection: watches the requests of all APIs for attacks, and throttles or locks out their senders.
+
+A request enters at `middleware`. `worker` reports the counts to the control leader, which runs the detectors.
+"""

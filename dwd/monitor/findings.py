@@ -1,4 +1,4 @@
-"""Writes findings into the audit trail, the log and the metrics, and reads them back from the trail."""
+"""Writes detections to the audit log, the daemon's log and the metrics, and reads them back from the audit log."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.observability.metrics import Audience, counter
 
 ACTION = "security:Finding"
 PAGES_MAX = 100
-"""A search of the trail ends after so many pages, and says that there may be more."""
+"""A search of the audit log ends after this many pages, and reports that there may be more."""
 
 _FOUND = counter(
     "dwd.security.findings",
@@ -28,7 +28,7 @@ _log = structlog.get_logger("dwd.monitor")
 
 
 class Findings:
-    """One a node. Only the leader of control has findings to write."""
+    """Each node has one, but only the control leader has detections to write."""
 
     def __init__(self, trail: Trail, reader: TrailReader) -> None:
         self._trail, self._reader = trail, reader
@@ -39,7 +39,7 @@ class Findings:
         _FOUND.add(finding.answer is not Answer.NOTE, detector=finding.detector.value)
 
     def record(self, finding: Finding, now_ms: int) -> None:
-        """The act has the detector as its code, the subject as its target, and the answer as its `after`."""
+        """Records an audit event with the detector as its code, the subject as its target and the action as `after`."""
         subject, lockout = finding.subject, finding.lockout
         done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
         act = Act(
@@ -61,7 +61,7 @@ class Findings:
             _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
 
     async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
-        """Returns the newest findings, the oldest of them first, and whether there may be earlier ones."""
+        """Returns the latest detections, oldest first, and whether there may be earlier ones."""
         query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
         found: list[Record] = []
         cursor = 0

@@ -1,4 +1,4 @@
-"""Refuses the requests that a lockout covers, and holds those of slowed keys to their rate."""
+"""Refuses the requests that a lockout covers, and limits the rate of throttled keys."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SLOWED = "security.slowed"
 
 
 class Gate:
-    """The lockouts that hold at one node. `suspects` are the credentials that they name."""
+    """The lockouts in force on one node. `suspects` are the credentials that they name."""
 
     def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
         self._directory, self._policy, self._clock = directory, policy, clock
@@ -31,7 +31,7 @@ class Gate:
         self.suspects: frozenset[str] = frozenset()
 
     def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
-        """Takes over what control says now."""
+        """Loads the current policy, lockouts and allow-list of the control group."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rates = _rates(policy)
         held = [one for one in lockouts if policy.watching and self._clock.unix_ms() < one.until_ms]
@@ -40,14 +40,14 @@ class Gate:
         self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
 
     def has_lapsed(self) -> bool:
-        """Returns whether a lockout has ended since `follow`. It holds no more, but its key is still a suspect."""
+        """Returns whether a lockout has expired since `follow`. It no longer applies, but its key stays a suspect."""
         return self._next_end_ms <= self._clock.unix_ms()
 
     def admit(self, credential: str, address: str, *, proved: bool) -> None:
-        """Call it before and after the credential is `proved`. Raises Unauthenticated or Busy.
+        """Checks a request, both before and after the credential is `proved`. Raises Unauthenticated or Busy.
 
-        Guesses are slowed before they are verified. A key's own requests are slowed after that, so that a stranger
-        cannot use up their rate.
+        Guesses are throttled before they are verified. A key's own requests are throttled afterwards, so that an
+        attacker cannot use up their rate.
         """
         for lockout in self._holding(credential, address):
             if lockout.answer is Answer.LOCK:
@@ -66,7 +66,7 @@ class Gate:
         return self._blocked(credential, address) or (_locked_out("the key", lock) if lock else None)
 
     def _holding(self, credential: str, address: str) -> Iterator[Lockout]:
-        """Yields the lockouts of the credential that hold at the address."""
+        """Yields the credential's lockouts that apply to the address."""
         if credential in self.suspects:
             host, network = places_of(address)
             for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
@@ -75,7 +75,7 @@ class Gate:
                     yield lockout
 
     def _blocked(self, credential: str, address: str) -> Unauthenticated | None:
-        """Returns the one answer to all failures, where the address is blocked."""
+        """Returns the uniform error for all failures, if the address is blocked."""
         for place in places_of(address):
             if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
                 known = self._directory.credential(credential)

@@ -1,4 +1,4 @@
-"""What operators do to the monitor: end lockouts, and keep the allow-list."""
+"""Lets operators end lockouts and edit the allow-list."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def unlock(store: MonitorStore, target: str, now_ms: int) -> list[Lockout]
 async def allow(
     store: MonitorStore, target: str, *, detectors: Sequence[str], until_ms: int, comment: str, author: str, now_ms: int
 ) -> Allowance:
-    """Puts the target on the allow-list, in the place of what it had there. Raises InvalidArgument, Busy."""
+    """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Busy."""
     target = _canonical(target)
     if not (parse_place(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
         raise InvalidArgument("security.target", f"{target} is no address, account or key in force", hint=_TARGETS)

@@ -1,6 +1,6 @@
-"""The monitor's part at the doors of one node: it counts each finished request, and asks the gate about each new one.
+"""Counts each finished request of a node, and checks each new one with the `LockoutFilter`.
 
-Hazard: all of this runs for every request. It reads control only for a failed sign-in, or where a lockout matches.
+Hazard: this runs for every request. It reads control state only for a failed sign-in or a matching lockout.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ UNKNOWN_KEY = "s3.invalid_access_key"
 GUESSES = frozenset(
     {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
 )
-"""A wrong clock, an expired link or a token that has ended is no guess."""
+"""Clock skew, an expired link or an expired token does not count as a guess."""
 REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl"})
 
 _STOPPED = counter(
@@ -97,7 +97,7 @@ class Sentry:
             use.listed = True
 
     def _failed(self, request: Request) -> None:
-        """A key that is too new for this node is not one at which somebody guesses, so the door's word counts."""
+        """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
         if request.code in GUESSES and (address := places_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
             self.tally.fail(address, request.credential, exists=exists)

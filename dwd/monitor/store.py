@@ -1,9 +1,9 @@
-"""What the monitor keeps in control, and what it reads there of accounts.
+"""Stores the state of intrusion detection in the control group, and reads accounts from there.
 
-security.lockout/CREDENTIAL@PLACE    a `Lockout`
+security.lockout/CREDENTIAL@CIDR     a `Lockout`
 security.allowed/TARGET              an `Allowance`
 security.allowed-sql/TARGET          one that names `sql_injection`; a daemon without SQL would fail to read it
-security.familiar/ACCOUNT/           a `Familiar`; the last slash keeps one name from being the prefix of another
+security.familiar/ACCOUNT/           `KnownNetworks`; the last slash keeps one name from being the prefix of another
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ SWEPT_AT_ONCE = 8
 
 
 class MonitorStore:
-    """Implements `dwd.monitor.core.directory.Directory`. Reads go by this node's copy of control.
+    """Implements `Directory`. Reads use the local copy of the control state.
 
-    Everything raises Unavailable while there is no such copy, and writes raise what proposals raise.
+    Every method raises Unavailable while there is no such copy, and writes raise whatever proposals raise.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:

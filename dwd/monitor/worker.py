@@ -1,7 +1,7 @@
-"""The monitor of one node. Each node reports to the leader of control, which alone keeps windows and decides.
+"""Reports each node's activity to the control leader, which alone keeps the sliding windows and decides.
 
 Invariants: a node that has served nothing sends nothing, and a round that changes nothing writes nothing. A report is
-judged at most once.
+analyzed at most once.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Leaders(Protocol):
 
 
 class Monitor:
-    """Worker "security.monitor". `leader` tells who leads control, or 0. Call `follow` whenever control changes."""
+    """The worker "security.monitor". `leader` returns the control leader or 0. Call `follow` on control changes."""
 
     name = "security.monitor"
     idle_seconds = 1.0

@@ -1,1 +1,1 @@
-"""Sends the audit trail to the systems that watch for security events (SIEM). The trail itself is the outbox."""
+"""Sends the audit log to SIEM systems. The log itself is the outbox. Delivery starts in `exporter`."""

@@ -1,7 +1,7 @@
-"""Brings the trail to each sink, from the node that leads the audit group.
+"""Sends the audit log to each sink, from the leader of the audit group.
 
 Invariants: a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order.
-No sink waits for another, and the trail waits for none.
+No sink waits for another, and the audit log waits for none.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from dwd.siem.store import SinkStore
 BATCH_RECORDS = 200
 BATCH_BYTES = 256 * KIB
 ROUND_SECONDS = 10.0
-"""A sink is sent batch after batch for so long. Then the worker looks again whether it still should."""
+"""The worker sends batches to a sink for this long, and then checks whether it should continue."""
 SAVE_SECONDS = 5.0
-"""A cursor is written to control at most this often. What was sent since may be sent again by the next leader."""
+"""A cursor is saved in the control group at most this often. The next leader may resend what was sent since."""
 BACK_OFF_SECONDS_MAX = 60.0
 PAUSED_MS = 60_000
 
@@ -59,14 +59,14 @@ _log = structlog.get_logger("dwd.siem")
 
 @dataclass(slots=True, kw_only=True)
 class _Route:
-    """What this node knows of a sink. `cursor` may be ahead of the one that is kept."""
+    """The local state of a sink. `cursor` may be ahead of the stored one."""
 
     kept: Kept[Sink]
     cursor: Cursor
     task: asyncio.Task[None] | None = None
     batch: int = BATCH_RECORDS
     read: Sequence[Record] = field(default=(), repr=False)
-    """What was read last. A sealed segment is read once, and sent in many batches."""
+    """The records read last. An archived segment is read once, and sent in many batches."""
     waiting_since_ms: int = 0
     back_off_seconds: float = 0.0
     due: float = -math.inf
@@ -100,7 +100,7 @@ class Courier:
         return Progress.IDLE
 
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
-        """While this worker is paused, every sink counts as behind since then: it lacks the record of the pause."""
+        """Yields each sink's lag. While the worker is paused, all lag from then on: they lack the pause's record."""
         now_ms = self._clock.unix_ms()
         since = {name: route.waiting_since_ms for name, route in self._routes.items()}
         if now_ms - self._worked_ms > PAUSED_MS:

@@ -1,6 +1,6 @@
-"""Reads what a sink lacks: from the trail's group, or from sealed segments once the group has trimmed it.
+"""Reads the records that a sink lacks: from the audit group, or from the archive once the group has trimmed them.
 
-Invariant: a cursor leaves its place in the chain only with a record in the trail that says so.
+Invariant: a cursor jumps in the chain only if an audit record says so.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _log = structlog.get_logger("dwd.siem")
 
 
 class SealedRecords(Protocol):
-    """`dwd.custody.history.History` is one."""
+    """Reads archived records. `FullLog` implements it."""
 
     async def first(self) -> int: ...
 

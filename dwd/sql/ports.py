@@ -1,4 +1,4 @@
-"""The seams of a query: between a door and the service, the service and the engine, the engine and the data."""
+"""The interfaces of a query: between an API and the service, the service and the engine, the engine and the data."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asker:
-    """Who asks, as their door has authenticated them."""
+    """The sender of a query, as authenticated by the API."""
 
     request: Request
     """How they came. Each query, and each object or table that it reads, passes the seam as a request made from it."""

@@ -1,1 +1,1 @@
-"""dwctl alert: what is wrong, who is told of it, and what keeps quiet."""
+"""dwctl alert: alerts, rules, notification channels and silences."""

@@ -1,1 +1,1 @@
-"""dwctl audit: reading, exporting, verifying and keeping the audit trail."""
+"""dwctl audit and dwctl security siem: read, export, verify, retain and forward the audit log."""

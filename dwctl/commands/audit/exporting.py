@@ -1,4 +1,4 @@
-"""The verbs that write records into files."""
+"""dwctl audit export and prove: write audit records to files."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def prove(
 def exported(
     client: AdminClient, wanted: dict[str, Any], form: Format, sink: Output
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
-    """Yields the pieces of an export, and shows how far it is until it is closed."""
+    """Yields the pieces of an export, and shows progress until it is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
     stale = False
     with sink.progress(unit="records") as progress:

@@ -1,4 +1,4 @@
-"""The verbs about how the trail is kept: its key, seals, legal hold and anchors."""
+"""The commands for the retention of the audit log: its key, archive, legal hold and anchors."""
 
 from __future__ import annotations
 

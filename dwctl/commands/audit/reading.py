@@ -1,4 +1,4 @@
-"""The verbs that show records."""
+"""dwctl audit query, show and tail."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def _latest(client: AdminClient, wanted: dict[str, Any], limit: int, cursor: int
 
 
 def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Output) -> None:
-    """Prints each record once and in order, whichever node tells it."""
+    """Prints each record once and in order, whichever node sends it."""
     trouble = ""
 
     def print_new(client: AdminClient) -> None:
@@ -146,7 +146,7 @@ def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
 
 
 def _row(one: audit_pb2.AuditRecord) -> tuple[str, ...]:
-    """The outcome has no column, so that the rest fits 80. It stands first where it is not the usual one."""
+    """Returns a row that fits 80 columns. The outcome has no column, and is shown first if it is unusual."""
     place = "/".join(filter(None, (one.bucket, one.target)))
     what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place, _grant(one))))
     return str(one.sequence), when(one.unix_ms), one.user or one.credential or "-", one.address or "-", what

@@ -1,1 +1,1 @@
-"""dwctl compliance: what is enforced, and the evidence of it."""
+"""dwctl compliance and dwctl incident: enforcement, evidence and incident records."""

@@ -1,1 +1,1 @@
-"""The verbs that look into a cluster: doctor, top and debug."""
+"""The commands that diagnose a cluster: doctor, why, top and debug."""

@@ -1,1 +1,1 @@
-"""Disaster recovery: backups, restores, drills and runbooks."""
+"""dwctl backup and dwctl restore."""

@@ -1,1 +1,1 @@
-"""dwctl security: attacks that were seen, lockouts, the SIEM and the supply chain."""
+"""dwctl security: detected attacks, lockouts and the allow-list. `verbs` also adds the SIEM and scan commands."""

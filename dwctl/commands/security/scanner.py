@@ -51,7 +51,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """How a scan is judged and reported."""
+    """The options for evaluating and reporting a scan."""
 
     fail_on: Severity
     ignores: Sequence[Ignore]

@@ -83,7 +83,7 @@ def _key_hex(at: str) -> str:
 
 
 def _load_median(client: AdminClient, shard: int, *, force: bool, as_json: bool) -> str:
-    """Returns it in hex, or nothing where the key median has to do. Raises SafetyRefused for a single hot key."""
+    """Returns the load median in hex, or nothing to use the key median. Raises SafetyRefused for a single hot key."""
     found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if found.spread == "single key" and not force:
         hint = "cache that key, or spread it over several; --force splits at the key median, --at where you say"

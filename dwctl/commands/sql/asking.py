@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
 
 CALL_SECONDS = 2 * 3_600.0
-"""The node ends a query long before."""
+"""The node's own timeout ends a query long before this."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueryOptions:
-    """What the command line says about every query."""
+    """The command-line options that apply to every query."""
 
     parameters: Mapping[str, Mapping[str, object]]
     mode: str
@@ -89,7 +89,7 @@ def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Out
 
 
 class _Bar:
-    """Appears with the first word of progress, so a quick query neither flickers nor waits for rich to load."""
+    """Appears with the first progress message, so a quick query neither flickers nor waits for rich to load."""
 
     def __init__(self, sink: Output) -> None:
         self._wanted = sink.form is not Form.QUIET and sys.stderr.isatty()
@@ -114,7 +114,7 @@ class _Bar:
 
 
 def for_people(error: DwError, text: str) -> DwError:
-    """Returns the error with the line that it is about. A message may quote data, which must not steer the terminal."""
+    """Returns the error with the offending line. A message may quote data, so it is made safe for the terminal."""
     lines = [visible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:

@@ -1,4 +1,4 @@
-"""The verbs for an upgrade that has begun: looking at it, holding it, and ending it either way."""
+"""dwctl upgrade status, pause, resume, rollback, finalize and history."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Reads advisories, judges components by them and lays out reports, without I/O."""
+"""Parses advisories, matches components against them and renders reports, without I/O."""

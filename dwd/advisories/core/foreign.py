@@ -1,4 +1,4 @@
-"""Reads documents that others wrote into typed values, so that one of another shape is refused as a whole."""
+"""Parses third-party documents into typed values. A document with an unexpected shape is rejected as a whole."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ F = TypeVar("F", bound=Foreign)
 
 
 def read(shape: type[F], document: object, what: str) -> F:
-    """Takes JSON as bytes, or what a parser made of a file. Raises Corrupt advisories.malformed."""
+    """Validates JSON bytes or an already parsed document. Raises Corrupt advisories.malformed."""
     try:
         return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)
     except ValidationError as error:

@@ -1,8 +1,8 @@
-"""Matches components with advisories, and gives the scan its verdict.
+"""Matches components against advisories, and decides the outcome of the scan.
 
 Invariants:
-* A scan with a doubt is never clean or tolerated.
-* A scan with a doubt keeps the earlier findings of components that are still there. A source that fails mends nothing.
+* An incomplete scan (one with `doubts`) is never clean or tolerated.
+* An incomplete scan keeps the earlier findings of components that are still there. A failed source fixes nothing.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dwd.base.advisories import Severity
 from dwd.base.units import format_time
 
 _PREFERRED = ("CVE-", "GHSA-")
-"""A finding is known by the first of these names that it has."""
+"""A vulnerability takes the first of these kinds of name that it has as its id."""
 _OPAQUE = frozenset({"grpcio", "pillow", "pyeclib"})
 """These packages carry native libraries that the inventory does not list."""
 
@@ -38,7 +38,7 @@ def judge(
     ignores: Sequence[Ignore] = (),
     before: Scan | None = None,
 ) -> Scan:
-    """`before` is the last scan of the same thing."""
+    """Returns the scan of the components. `before` is the previous scan of the same target."""
     unordered = (one for one in components if ordered(one.version, one.subject) is None)
     doubts = (*knowledge.doubts, *(f"the version of {one} cannot be compared" for one in unordered))
     newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
@@ -110,7 +110,7 @@ def _by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], list[Adv
 
 
 def _among(finding: Finding, others: Iterable[Finding]) -> bool:
-    """An update that leaves a vulnerability in place has neither brought it nor removed it."""
+    """Returns whether `others` has the vulnerability. An update that keeps it has neither added nor removed it."""
     names, subject = {finding.id, *finding.aliases}, finding.component.subject
     return any(one.component.subject == subject and not names.isdisjoint((one.id, *one.aliases)) for one in others)
 

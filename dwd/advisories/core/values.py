@@ -85,7 +85,7 @@ class Advisory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Knowledge:
-    """What sources said. Each doubt is a clause that says why this may not be all."""
+    """The advisories that the sources returned. Each of `doubts` is a clause that says why some may be missing."""
 
     advisories: tuple[Advisory, ...] = ()
     sources: tuple[str, ...] = ()
@@ -185,6 +185,6 @@ def worst_first(one: Finding) -> tuple[bool, int, float, str, str]:
 
 
 def tamed(text: str) -> str:
-    """Returns a stranger's text as one short line that cannot steer a terminal."""
+    """Returns untrusted text as one short line without terminal control characters."""
     line = " ".join("".join(one if one.isprintable() else " " for one in text[: 4 * TEXT_CHARS_MAX]).split())
     return line if len(line) <= TEXT_CHARS_MAX else line[: TEXT_CHARS_MAX - 3] + "..."

@@ -1,4 +1,4 @@
-"""Asks all online sources. One that fails becomes a doubt, and the others are still asked."""
+"""Queries all online sources. A failure marks the scan as incomplete, and the other sources are still queried."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.base.errors import Corrupt, Unavailable
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Online:
-    """`pip_audit` is a path, or a name on the PATH."""
+    """The options of the online sources. `pip_audit` is a path, or a name on the PATH."""
 
     pip_audit: str
     osv_url: str
@@ -50,7 +50,7 @@ async def ask(online: Online, components: Sequence[Component]) -> Knowledge:
 
 
 def _is_pin(package: Component) -> bool:
-    """Keeps what pip would read as an option out of its input."""
+    """Returns whether the package is a plain pin, which pip cannot mistake for an option."""
     with suppress(InvalidName):
         return bool(canonicalize_name(package.name, validate=True) and ordered(package.version, package.subject))
     return False

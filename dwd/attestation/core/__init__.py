@@ -1,1 +1,1 @@
-"""What reports say, and how reviews and incidents change, free of I/O."""
+"""The contents of reports, and the rules of access reviews and incidents, without I/O."""

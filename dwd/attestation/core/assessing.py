@@ -1,4 +1,4 @@
-"""Puts a catalogue and the history of its checks together."""
+"""Builds assessments and reports from a catalogue of compliance controls and the history of their checks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _UNKNOWN = Status(state=State.NOT_ASSESSED, why="nothing was recorded")
 
 
 def assessment_of(library: Library, framework: Framework, scope: str, standings: Iterable[Standing]) -> Assessment:
-    """Returns how the controls stand now."""
+    """Returns the current status of the controls."""
     catalogue, known = library.catalogues[framework], {one.check: one for one in standings}
     named = {check for control in catalogue.controls for check in control.checks}
     checks = {check: _check(library, check, known.get(check)) for check in CheckId if check in named}
@@ -54,7 +54,7 @@ def report_of(
     period: Period,
     origin: Origin,
 ) -> Report:
-    """Returns how the controls fared over the period."""
+    """Returns the results of the controls over the period."""
     spans = {one.check: list(judging.covering(history.get(one.check, ()), period)) for one in now.checks}
     checks = {one.check: _over(one, spans[one.check], period) for one in now.checks}
     controls = tuple(

@@ -38,7 +38,7 @@ class Incident:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Moment:
-    """A line of the time line: somebody's note, or a copy of the event with the id `event`."""
+    """An entry of the timeline: a person's note, or a copy of the event with the id `event`."""
 
     unix_ms: int
     text: str
@@ -48,7 +48,7 @@ class Moment:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Story:
-    """`about` are subjects of events, such as the incident's alerts. Events are copied, for they expire."""
+    """An incident's notes, and copies of its events, which expire. `about` lists their subjects, such as alerts."""
 
     about: tuple[str, ...] = ()
     notes: tuple[Moment, ...] = ()

@@ -1,7 +1,7 @@
-"""Derives the state of a control from those of its checks, at one moment and over a period.
+"""Derives the state of a compliance control from its checks, at one moment and over a period.
 
-Invariants: a control is as bad as its worst check. A period is as bad as its worst moment, and a moment of which
-nothing is known is not assessed.
+Invariants: a control has the state of its worst check, and a period that of its worst moment. A moment without data
+counts as not assessed.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from dwd.base.compliance import State
 from dwd.compliance.core.history import Span
 
 LISTED_MAX = 100
-"""A report lists so many gaps, and so many exceptions of each check. An evidence package has them all."""
+"""A report lists at most this many gaps, and as many exceptions for each check. An evidence package has them all."""
 YOURS = Status(state=State.NOT_ASSESSED, why="yours")
 _RANK = list(State).index
 _LAPSED = (State.NOT_ASSESSED, State.VIOLATED)
 
 
 def covering(spans: Iterable[Span], period: Period) -> Iterator[Span]:
-    """Yields the spans, which are in order, cut to the period and with gaps wherever they leave holes."""
+    """Yields the sorted state periods, clipped to `period`, and fills the holes between them with gaps."""
     reached = period.from_unix_ms
     for span in spans:
         start, end = max(span.from_ms, reached), min(span.to_ms, period.to_unix_ms)
@@ -40,7 +40,7 @@ def status_at_end(spans: Sequence[Span]) -> Status:
 
 
 def status_of_control(checks: Sequence[Status]) -> Status:
-    """A control is enforced since the last of its checks is, and violated since the first is."""
+    """Returns the status: enforced since the last check became enforced, or violated since the first violation."""
     if not checks:
         return YOURS
     state = max((one.state for one in checks), key=_RANK)
@@ -51,7 +51,7 @@ def status_of_control(checks: Sequence[Status]) -> Status:
 
 
 def course_of(spans: Sequence[Span], period: Period) -> Course:
-    """Takes the spans of one check, or those of all checks of a control. Violations that touch count as one."""
+    """Summarizes the periods of one check, or of all checks of a control. Adjacent violations count as one."""
     lapsed = _length(span for span in spans if span.state in _LAPSED)
     applied = _length(span for span in spans if span.state is not State.NOT_APPLICABLE)
     return Course(
@@ -76,7 +76,7 @@ def exceptions_of(spans: Sequence[Span]) -> tuple[tuple[Lapse, ...], int]:
 
 
 def joined(spans: Iterable[Span]) -> list[Period]:
-    """Returns the times that any of the spans covers, in order."""
+    """Returns the union of the periods, in order."""
     periods: list[Period] = []
     for span in sorted(spans, key=lambda span: span.from_ms):
         if periods and span.from_ms <= periods[-1].to_unix_ms:

@@ -51,7 +51,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Course:
-    """How a check or a control fared over a period. `state` is the worst that it had at any time."""
+    """The result of a check or a compliance control over a period. `state` is its worst state in that period."""
 
     state: State
     enforced_share: float = 0.0

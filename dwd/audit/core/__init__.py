@@ -1,1 +1,1 @@
-"""What the trail decides and how its commands look, free of I/O."""
+"""The backlog, queries and space limits of the audit log, without I/O."""

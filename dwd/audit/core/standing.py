@@ -1,4 +1,4 @@
-"""Whether a node's acts reach the trail, and the sentence that says so."""
+"""Describes whether a node's events reach the audit log."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from dwd.meta.core.trail.commands import VERSION
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
     exists: bool = True
-    """The cluster has a trail. It has none until all its nodes run a daemon that knows it."""
+    """The cluster has an audit log. It has none until all nodes run a release that supports it."""
     stalled: bool = False
-    """The trail exists, and has not taken this node's batch for some seconds."""
+    """The audit log exists, but has not accepted this node's batch for some seconds."""
     waiting: int = 0
     behind_seconds: float = 0.0
-    """So many acts wait here, the oldest for so long."""
+    """The number of events that wait on this node, and the age of the oldest."""
     lost: int = 0
-    """Acts that were lost since the daemon started."""
+    """The number of events lost since the daemon started."""
 
 
 def unavailable(why: str = "its group does not answer", *, exists: bool = True) -> Unavailable:

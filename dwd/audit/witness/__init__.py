@@ -1,1 +1,1 @@
-"""Decides which requests the trail is told of, and makes acts of them."""
+"""Decides which requests are audited, and builds their audit events."""

@@ -1,4 +1,4 @@
-"""Makes the act of a request. Headers, queries and contents are never looked at."""
+"""Builds the audit event of a request. It never reads headers, query strings or bodies."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.doors.request import Door, Effect, Request
 
 CLAIM_CHARACTERS_MAX = 32
-"""Ids of keys and tokens are shorter, and their secrets are longer. People do put the one in the place of the other."""
+"""Ids of keys and tokens are shorter than this, and their secrets are longer. Users sometimes swap the two."""
 NAME_CHARACTERS_MAX = 1_024
 NAMES = ("action", "credential", "certificate", "bucket", "target")
 KINDS = {
@@ -53,7 +53,7 @@ def act_of(request: Request, outcome: Outcome, at_ms: int) -> Act:
 
 
 def names_of(request: Request) -> tuple[str, str, str, str, str]:
-    """Returns the fields NAMES of the request's act."""
+    """Returns the fields NAMES of the request's audit event."""
     return (
         action_of(request),
         request.credential if len(request.credential) <= CLAIM_CHARACTERS_MAX else "",
@@ -64,7 +64,7 @@ def names_of(request: Request) -> tuple[str, str, str, str, str]:
 
 
 def action_of(request: Request) -> str:
-    """A method of the admin API has one name, whichever door it is called through. So has an action with a colon."""
+    """Returns the action's name. Admin methods, and actions with a colon, have the same name in every API."""
     if ":" in request.action and "/" not in request.action:
         return request.action
     _, of_service, method = request.action.rpartition("/")

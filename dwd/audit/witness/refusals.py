@@ -1,7 +1,7 @@
-"""Keeps a flood of refusals from flooding the trail: the first are recorded one by one, and the rest as counts.
+"""Keeps refusals from flooding the audit log: the first are recorded one by one, and the rest as counts.
 
 Invariants: every refusal is in exactly one record; a period yields at most SINGLES_MAX + SOURCES_MAX records, and
-one for each door and code beyond that.
+one for each API and error code beyond that.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Tells the trail of requests.
+"""Records requests in the audit log.
 
-Invariants: a strict request changes nothing before a record of it is durable, and gets no answer but a refusal without
-one. Other requests are refused only while the trail is short of space, and only if they would be recorded.
+Invariants: until its record is durable, a strict request changes nothing and gets no response except a refusal. Other
+requests are refused only while the log is short of space, and only if they would be recorded.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from dwd.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 PATIENCE_SECONDS = 1.0
-"""The answer to an administrative act waits so long for its record, and then leaves all the same."""
+"""The response to an administrative request waits this long for its record, and is then sent anyway."""
 REFUSALS_SECONDS = 60.0
 KEY_USE_SECONDS = 3_600.0
 KEY_USES_MAX = 16_384
-"""Beyond so many pairs of key and address, the period begins anew."""
+"""A new period starts when there are more pairs of key and address than this."""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
-"""So many changes of one caller, and of all strangers, may be announced in a period and then be refused."""
+"""Limits per period on changes that are announced and then refused: for one caller, and for all anonymous ones."""
 WHILE_FULL_MAX = 20
-"""While the trail is full, a caller may make so many queries and changes of buckets' rules in a period."""
+"""While the log is full, a caller may make this many queries and changes to bucket rules in a period."""
 _NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
 _WITH_SESSIONS = frozenset({Door.CONSOLE, Door.RUNBOOK})
 
@@ -47,7 +47,7 @@ _FAILED_CLOSED = counter(
 
 
 class TrailWitness:
-    """Implements `dwd.doors.seam.Witness`. `limit` is a quota, `observe` an observer, and `work` ends the periods."""
+    """Implements the middleware's audit hook. `limit` is a quota, `observe` an observer, and `work` ends periods."""
 
     name = "audit.witness"
     idle_seconds = REFUSALS_SECONDS / 4
@@ -56,13 +56,13 @@ class TrailWitness:
         self._trail, self._clock, self._refused = trail, clock, refused
         self._while_full = Counter[str]()
         self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
-        """Apart, so that strangers cannot crowd out what known callers were refused."""
+        """They are separate, so that anonymous callers cannot displace the refusals of known callers."""
         self._in_vain = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
 
     def limit(self, request: Request) -> None:
-        """Raises Busy audit.full for a request whose record the trail has no space for."""
+        """Raises Busy audit.full if the audit log has no space for the request's record."""
         if not self._is_limited(request) or request.canary or not _is_wanted(request):
             return
         if request.effect in ALWAYS_RECORDED and not is_anonymous(request):
@@ -89,7 +89,7 @@ class TrailWitness:
             await self._demand(request, outcome_of(request))
             request.recorded = True
         elif self._trail.available():
-            request.recorded = True  # the trail keeps an act that it could not confirm in time
+            request.recorded = True  # the log keeps an event that it could not confirm in time
             with suppress(DwError, TimeoutError):
                 async with asyncio.timeout(PATIENCE_SECONDS):
                     await self._trail.record(act_of(request, outcome_of(request), self._clock.unix_ms()))
@@ -157,9 +157,9 @@ class TrailWitness:
 
 
 def _is_coalesced(request: Request) -> bool:
-    """A stranger's failures count as refusals do, because anybody can cause any number of them.
+    """Returns whether the request is counted as a refusal. Anonymous failures are, because anybody can cause them.
 
-    A query that was refused after it had read something may have given rows, so it keeps its own record.
+    A query that was refused after it had read something may have returned rows, so it keeps its own record.
     """
     if request.refused:
         return not (request.size and request.effect is Effect.QUERY)

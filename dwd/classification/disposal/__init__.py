@@ -1,1 +1,1 @@
-"""The job that disposes of data, and the certificates that it ends in."""
+"""The job that disposes of data, and the certificates that it issues."""

@@ -1,4 +1,4 @@
-"""What is to be disposed of, read from the arguments of the job."""
+"""Parses the arguments of a disposal job, which select the data to delete."""
 
 from __future__ import annotations
 
@@ -28,17 +28,17 @@ class Disposal:
         return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.place}"
 
     def covers(self, classification: Classification, row: ObjectRow | UploadRow) -> bool:
-        """An object is covered only by its strictest class, so that PHI does not go along with internal data."""
+        """Returns whether the object's strictest class is selected. So PHI is never deleted as internal data."""
         if self.data_class is None:
             return True
         return self.data_class in strictest(_classes(classification, row))
 
     def takes_along(self, classification: Classification, older: ObjectRow) -> bool:
-        """Returns whether a version goes with a later one of its key: it has no other class that is as strict."""
+        """Returns whether a version is deleted with a later one: it must have no other class that is as strict."""
         return self.data_class is None or not lowers(_classes(classification, older), frozenset({self.data_class}))
 
     def goes_by_tags(self, classification: Classification) -> bool:
-        """Returns whether the versions of one key can differ in being covered."""
+        """Returns whether the selection can differ between the versions of one key."""
         return self.data_class is not None and any(one.tag for one in classification.labels)
 
 

@@ -1,4 +1,4 @@
-"""The checks of the audit trail, and of changes that go around it."""
+"""Checks the audit log, and looks for changes that bypass it."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class TrailChecks:
     watch: SettingsWatch
 
     async def recording(self, _scope: Scope) -> Finding | None:
-        """A trail that is down violates nothing: access is refused meanwhile."""
+        """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
         if self.trail.available():
             return None
         return Finding(state=State.NOT_ASSESSED, why="the audit trail records nothing now", hint="run `dwctl doctor`")
@@ -93,7 +93,7 @@ class TrailChecks:
 
 
 async def plan(canary: Canary, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
-    """Has a change of a setting judged exactly as it would be before it is made."""
+    """Validates a change of a setting exactly as a real change is validated."""
     wish = {"name": setting.name, "value": value, "bucket": bucket}
     return await canary.call("ClusterSettings/PlanSettings", {"wishes": [wish]}, carry_out=True)
 
@@ -110,7 +110,7 @@ class _DownTrail:
 
 
 class _TwoWitnesses:
-    """Gives the canary a witness of its own. Its refusal becomes a 403, so that no error budget pays for the test."""
+    """Gives the self-test its own audit hook. Its refusal becomes a 403, so that the test uses no error budget."""
 
     def __init__(self, real: Witness, of_canaries: Witness) -> None:
         self._real, self._of_canaries = real, of_canaries

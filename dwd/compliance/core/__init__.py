@@ -1,1 +1,1 @@
-"""What compliance decides, free of I/O."""
+"""The rules of compliance checks, grants and baselines, without I/O."""

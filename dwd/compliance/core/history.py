@@ -1,4 +1,4 @@
-"""The states of checks, the entries that their changes make, and the spans that reports read."""
+"""The states of checks, the history entries for their changes, and the periods that reports read."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _RANKS = {state: rank for rank, state in enumerate(State)}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Span:
-    """A time in which a check had one state for one reason. A `gap` is a time in which nobody looked."""
+    """A period in which a check had one state for one reason. A `gap` is a period without an assessment."""
 
     from_ms: int
     to_ms: int
@@ -31,7 +31,7 @@ class Span:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """How a check stands now. `proof` says what its last self-test was refused, and `tested_ms` when."""
+    """The current status of a check. `proof` describes the refusal in its last self-test, run at `tested_ms`."""
 
     check: CheckId
     scope: Scope
@@ -73,7 +73,7 @@ class Entry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sheet:
-    """How the checks of one scope stand, and when that was last confirmed."""
+    """The status of all checks of one scope, and when it was last confirmed."""
 
     scope: Scope
     looked_ms: int

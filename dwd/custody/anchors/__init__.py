@@ -1,1 +1,1 @@
-"""Places outside the cluster that remember roots, so that not even the holder of its key can rewrite the trail."""
+"""Stores Merkle roots outside the cluster, so that even the holder of the signing key cannot rewrite the audit log."""

@@ -1,6 +1,6 @@
-"""The anchors of a cluster: adding and removing them, and the worker that gives each the newest root.
+"""Adds and removes the cluster's anchors, and sends the newest root to each.
 
-Invariant: nothing waits for an anchor. The worker only reads the trail, and one anchor does not hold up the others.
+Invariant: nothing waits for an anchor. The worker only reads the audit log, and no anchor delays another.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ _NAME = declare(
 
 
 class Anchors:
-    """Implements `Worker`, on the leader of the trail's group. `opened` returns the anchor of a name and a row."""
+    """A worker on the leader of the audit group. `opened` returns the anchor for a name and a row."""
 
     name = "audit.anchor"
     idle_seconds = 30.0
@@ -82,15 +82,15 @@ class Anchors:
         self._waiting_since_ms: dict[str, int | None] = {}
 
     async def rows(self) -> list[Kept[AnchorRow]]:
-        """Returns the anchors as control has them now."""
+        """Returns the current anchors from the control group."""
         return [self._of_this_trail(kept) async for kept in self._records.each()]
 
     def known(self) -> tuple[Kept[AnchorRow], ...]:
-        """Returns the anchors as this node's copy of control has them."""
+        """Returns the anchors from the local copy of the control state."""
         return tuple(map(self._of_this_trail, self._records.known(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
-        """Adds the anchor once it has taken a root. Raises InvalidArgument, AlreadyExists, and what it raises."""
+        """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
         _NAME.check(name)
         if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
             raise InvalidArgument("audit.anchor_place", "the place or the certificates of the anchor are too long")
@@ -108,7 +108,7 @@ class Anchors:
         return row
 
     async def remove(self, name: str) -> None:
-        """Forgets the anchor. What it holds stays there. Raises NotFound."""
+        """Removes the anchor, but not the roots that it stores. Raises NotFound."""
         _NAME.check(name)
         if not await self._records.remove(name):
             raise NotFound("audit.no_such_anchor", f"there is no anchor {name}", hint="see `dwctl audit status`")
@@ -139,7 +139,7 @@ class Anchors:
         return Progress.IDLE
 
     async def _relock(self, kept: Kept[AnchorRow]) -> None:
-        """Gives the roots on a remote a retention that was raised, as far as it gets in CALL_SECONDS."""
+        """Applies a longer retention to the roots on a remote, for at most CALL_SECONDS."""
         row, anchor = kept.value, self._opened(kept.name, kept.value)
         if (years := self._years()) > row.years:
             row = replace(row, years=years, relock_at=())
@@ -157,7 +157,7 @@ class Anchors:
         await self._save(kept, row)
 
     def _of_this_trail(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
-        """After a restart the anchor holds no root of the new trail yet."""
+        """Returns the row for the current audit log. After a restart the anchor has none of its roots yet."""
         if (restarts := self._restart.count()) <= kept.value.restarts:
             return kept
         return replace(kept, value=replace(kept.value, anchored=0, anchored_ms=0, restarts=restarts))

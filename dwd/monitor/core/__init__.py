@@ -1,1 +1,1 @@
-"""What the monitor counts and decides. Times are Unix milliseconds that the caller passes in."""
+"""Counters, detectors and lockouts, without I/O. Times are Unix milliseconds that the caller passes in."""

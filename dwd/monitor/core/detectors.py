@@ -28,7 +28,7 @@ class Detector(StrEnum):
 
 
 class Answer(StrEnum):
-    """What is done about a finding. From NOTE to LOCK, each includes the records and alerts of those before it."""
+    """The action on a detection. From NOTE to LOCK, each includes the records and alerts of those before it."""
 
     OFF = "off"
     NOTE = "note"

@@ -1,4 +1,4 @@
-"""The networks from which an account has signed in. Guessers cannot lock it out there."""
+"""The networks from which an account has signed in. A brute-force attack cannot lock it out of them."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from dwd.base.units import DAY_SECONDS
 
 NETWORKS_MAX = 32
-"""An account that has so many is used from everywhere. It learns no more until one is forgotten."""
+"""An account with this many networks is used from everywhere. It learns no more until one is forgotten."""
 NEW_MS = DAY_SECONDS * 1000
-"""A network is new for so long after its first use."""
+"""A network counts as new for this long after its first use."""
 RENEW_MS = 7 * DAY_SECONDS * 1000
-"""The last use is written down only this often, so steady traffic writes next to nothing."""
+"""The last use is stored only this often, so steady traffic causes few writes."""
 FORGET_MS = 90 * DAY_SECONDS * 1000
 
 
@@ -24,7 +24,7 @@ class Network:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Familiar:
-    """A record of control. `since_ms` is the account's first request, and 0 while it has made none."""
+    """A record in the control group. `since_ms` is the time of the account's first request, or 0 before it."""
 
     since_ms: int = 0
     networks: tuple[Network, ...] = ()
@@ -33,12 +33,12 @@ class Familiar:
         return any(one.network == network for one in self.recent(now_ms))
 
     def is_new(self, network: str, now_ms: int, *, learning_seconds: int) -> bool:
-        """Returns whether the network was first used within a day, and after the account's time of learning."""
+        """Returns whether the network was first used within a day, and after the account's learning period."""
         after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
         return any(one.network == network and one.first_ms > after_ms for one in self.networks)
 
     def seen(self, network: str, now_ms: int) -> Familiar:
-        """Returns what is known after a use. That is this very object where nothing is worth writing."""
+        """Returns the record after a use, or the same object if nothing needs to be stored."""
         recent = self.recent(now_ms)
         known = next((one for one in recent if one.network == network), None)
         if known is None and len(recent) < NETWORKS_MAX:

@@ -1,7 +1,7 @@
 """The detectors of failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
 
-Invariant: unless `security.lock_familiar` is on, no failure leads to a lockout that holds at a familiar network.
-Source: Microsoft Entra, "smart lockout", for telling familiar places from others.
+Invariant: unless `security.lock_familiar` is on, no failure causes a lockout that applies to a known network.
+Source: Microsoft Entra, "smart lockout", for treating known networks separately.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _DIFFERENT = {
 
 
 class Guessing:
-    """The windows of these detectors. A finding empties the window that it came from."""
+    """The sliding windows of these detectors. A detection clears the window that it came from."""
 
     def __init__(self) -> None:
         self.by_address = Counts(HOUR_SECONDS)
@@ -81,7 +81,7 @@ class Guessing:
             self._meet(round_, detector, Subject(place=network), key, caller.place, WIDER)
 
     def _stranger(self, round_: Round, caller: Subject) -> None:
-        """Counts one more address that has failed: with this key, and at all."""
+        """Counts one more failing address, both for this key and overall."""
         if round_.watches(Detector.DISTRIBUTED, caller):
             if caller.credential:
                 key = Subject(who=caller.who, credential=caller.credential, place=UNFAMILIAR)

@@ -1,4 +1,4 @@
-"""Runs the reports of all nodes through the detectors, and keeps their findings from becoming a flood."""
+"""Runs the reports of all nodes through the detectors, and limits the rate of detections."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from dwd.validation.rates import Rate, Rates
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
-"""How many findings are recorded. Those that lock or slow always are, and there is only room for so many lockouts."""
+"""Limits on recorded detections. Those that lock or throttle are always recorded; the number of lockouts is bounded."""
 STEPS_IN_A_PIECE = 16
 
 
 class Judge:
-    """The windows of the whole cluster."""
+    """Keeps the sliding windows of the whole cluster."""
 
     def __init__(self) -> None:
         self._guessing, self._misuse = Guessing(), Misuse()
         self._of_subjects, self._of_detectors = Rates(OF_A_SUBJECT), Rates(OF_A_DETECTOR)
 
     def judge(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
-        """Fills the round."""
+        """Analyzes the reports, and adds the results to the round."""
         for step, _ in enumerate(self._steps(round_, reports), 1):
             if not step % STEPS_IN_A_PIECE:
                 yield
 
     def is_news(self, finding: Finding, now_seconds: float) -> bool:
-        """Returns whether the finding is to be recorded. The time is monotonic."""
+        """Returns whether to record the detection. The time is monotonic."""
         if finding.lockout is not None:
             return True
         repeated = self._of_subjects.take(f"{finding.detector} {finding.subject}", now_seconds)
@@ -44,7 +44,7 @@ class Judge:
         return heapq.nlargest(most, self._guessing.by_address.totals(now_ms), key=lambda one: one[1])
 
     def _steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
-        """Uses come first, so that a caller who mistyped and then got in is familiar when its failures are judged."""
+        """Handles uses before failures, so that a caller who mistyped and then signed in has a known network."""
         for report in reports:
             for use in report.uses:
                 self._misuse.judge(round_, use)

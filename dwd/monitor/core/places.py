@@ -1,4 +1,4 @@
-"""A place is where requests come from: an address, or a network written with its length."""
+"""Parses and compares the sources of requests: IP addresses, and networks in CIDR notation."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ def parse_place(text: str) -> IPv4Network | IPv6Network | None:
 
 
 def written(place: IPv4Network | IPv6Network) -> str:
-    """Returns the one way in which a place is written. A single address has no length."""
+    """Returns the canonical notation. A single address has no prefix length."""
     return str(place.network_address if place.num_addresses == 1 else place)
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def places_of(address: str) -> tuple[str, str]:
-    """Returns the address as it is counted, and its network. Both are empty for what is no address."""
+    """Returns the address as it is counted, and its network. Both are empty for an invalid address."""
     place = parse_place(address)
     if place is None:
         return "", ""
@@ -39,6 +39,6 @@ def places_of(address: str) -> tuple[str, str]:
 
 
 def overlap(one: str, other: str) -> bool:
-    """Returns whether both texts are places, and have an address in common."""
+    """Returns whether both texts are addresses or networks, and have an address in common."""
     first, second = parse_place(one), parse_place(other)
     return first is not None and second is not None and first.version == second.version and first.overlaps(second)

@@ -1,4 +1,4 @@
-"""Tries the lockout on a canary, for self-tests. The detector and the policy are the real ones, and nothing is kept."""
+"""Tries a lockout on the self-test's key. It uses the real detector and policy, and stores nothing."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dwd.monitor.core.verdicts import Round
 
 
 class Rehearsal:
-    """It is its own `Directory`, in which the canary is a plain key that has never signed in."""
+    """Acts as its own `Directory`, in which the self-test's key is an ordinary key that has never signed in."""
 
     def __init__(self, canary: str) -> None:
         self._canary, self._guessing = canary, Guessing()
         self.lockouts = Lockouts()
 
     def fail(self, address: str, policy: Policy, now_ms: int) -> None:
-        """Judges one failed sign-in of the canary."""
+        """Analyzes one failed sign-in with the self-test's key."""
         round_ = Round(now_ms=now_ms, policy=policy, directory=self, lockouts=self.lockouts, allowances=())
         finish(self._guessing.judge(round_, Failures(address=address, count=1, keys={self._canary: 1})))
 

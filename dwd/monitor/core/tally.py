@@ -1,7 +1,7 @@
-"""What one node has seen since its last report.
+"""Counts the requests that one node has seen since its last report.
 
-Invariants: a tally is bounded whatever strangers send, and failures never crowd out the use of keys. Of a key that does
-not exist it keeps only a checksum, for that may be a secret which was typed into the wrong field.
+Invariants: memory is bounded whatever clients send, and failures never displace successful requests. Only a checksum of
+an unknown key is kept, because it may be a secret that was typed into the wrong field.
 """
 
 from __future__ import annotations
@@ -10,12 +10,12 @@ from dataclasses import dataclass, field
 from zlib import crc32
 
 USES_MAX = 1_000
-"""Past half of this unsigned requests get no new rows. Past all of it, signed ones lose their bucket."""
+"""Above half of this, unsigned requests get no new rows. Above all of it, signed ones are counted without a bucket."""
 _ROOM = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
-"""Up to how many rows a signed request keeps its bucket, and its address. Harmful ones have room of their own."""
+"""The row counts up to which a signed request keeps its bucket, and its address. Harmful ones have a reserve."""
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
-"""Real keys, and also unknown ones, that are told of one address in one report."""
+"""The limit on existing keys, and on unknown ones, for one address in one report."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -54,7 +54,7 @@ class Report:
 
 
 class Tally:
-    """`missed` counts the requests that found no room."""
+    """The counts for the next report. `missed` counts the requests that did not fit."""
 
     def __init__(self) -> None:
         self._uses: dict[tuple[str, str, str, str, bool], Use] = {}
@@ -102,7 +102,7 @@ class Tally:
             failures.keys[credential] = failures.keys.get(credential, 0) + 1
 
     def take(self) -> Report:
-        """Returns all that was counted, and begins anew."""
+        """Returns the counts and resets them."""
         report = Report(uses=tuple(self._uses.values()), failures=tuple(self._failures.values()))
         self._uses, self._failures = {}, {}
         return report

@@ -1,6 +1,6 @@
-"""One round of judging: what it goes by, and how a finding gets its answer.
+"""One round of analysis: its inputs, and the choice of an action for each detection.
 
-Invariant: no answer locks out the last administrator, or a caller without a key or token.
+Invariant: no action locks out the last administrator, or a caller without a key or token.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from dwd.monitor.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_
 from dwd.monitor.core.settings import Policy
 
 CHANGES_MAX = 50
-"""A round changes about so many lockouts, and as many accounts' networks. An attack that goes on comes up again."""
+"""A round changes about this many lockouts, and as many accounts' networks. A continuing attack is detected again."""
 _BLOCKING = frozenset({Detector.SPRAYING, Detector.ENUMERATION})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """`answer` is what was really done: NOTE, ALERT, SLOW or LOCK. The last two come with their lockout."""
+    """A suspected attack. `answer` is the action taken: NOTE, ALERT, SLOW or LOCK. The last two have a lockout."""
 
     detector: Detector
     subject: Subject
@@ -35,7 +35,7 @@ class Finding:
 
 
 class Round:
-    """Gathers `findings`, the changes of `lockouts`, and what accounts have `learnt` of networks."""
+    """Collects detections (`findings`), changes to `lockouts`, and the networks that accounts have `learnt`."""
 
     def __init__(
         self, *, now_ms: int, policy: Policy, directory: Directory, lockouts: Lockouts, allowances: Sequence[Allowance]
@@ -65,7 +65,7 @@ class Round:
         new_network: bool = False,
         spared: str = "",
     ) -> None:
-        """Answers a finding as the policy says. `spared` tells why it must not be more than an alert."""
+        """Takes the policy's action on a detection. `spared` gives a reason to do no more than alert."""
         answer, lockout = self.policy.answers[detector], None
         if answer is Answer.AUTO:
             answer = TABLE[detector].strong if new_network else Answer.ALERT
@@ -113,5 +113,5 @@ class Round:
 
 
 def within(detector: Detector) -> str:
-    """Returns the end of a finding's sentence: "within 10 min"."""
+    """Returns the end of a detection's message, such as "within 10 min"."""
     return f"within {format_duration(TABLE[detector].seconds)}"

@@ -1,1 +1,1 @@
-"""Reports of the monitor as messages between nodes."""
+"""Carries the activity reports of intrusion detection between nodes."""

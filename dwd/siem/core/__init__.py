@@ -1,1 +1,1 @@
-"""What sinks are, what they are sent, and what their answers mean."""
+"""The configuration, message formats and responses of SIEM sinks, without I/O."""

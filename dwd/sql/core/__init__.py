@@ -1,1 +1,1 @@
-"""The values that doors, the daemon and its query workers share."""
+"""The values that the APIs, the daemon and its query workers share."""

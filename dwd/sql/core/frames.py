@@ -1,12 +1,12 @@
-"""What the daemon and its query workers say to each other.
+"""The protocol between the daemon and its query workers.
 
-A worker has one *line*, on which it gets its order and gives its answer, and several *lanes*. On a lane it asks one
-question about its sources and waits for the reply. Both carry frames:
+A worker gets its task and returns its result on its main socket (`line`). On each of several data sockets (`lanes`) it
+sends one request for its sources and waits for the reply. Both kinds carry frames:
 
     | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
 
-Invariants: a worker sends JSON, UTF-8, numbers, or rows that the daemon passes on unread. Each kind has a largest size.
-Only the order is a pickle, and it goes from the daemon to the worker.
+Invariants: a worker sends JSON, UTF-8, numbers, or rows that the daemon passes on unread. Each kind has a size limit.
+Only the task is a pickle, and it goes from the daemon to the worker.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class Ready:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """The one query of a worker."""
+    """The single query that a worker runs."""
 
     statement: Statement
     catalogue: Catalogue

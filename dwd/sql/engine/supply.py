@@ -1,4 +1,4 @@
-"""Answers what a worker asks on its lanes from the sources of its query, and counts the bytes."""
+"""Serves a worker's requests for files and rows on its data sockets, and counts the bytes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OPEN_SCANS_MAX = 64
 
 
 class Supply:
-    """Serves one worker. A lane carries one question at a time, so the lanes bound how much it can ask for."""
+    """Serves one worker. A socket carries one request at a time, so the number of sockets bounds its concurrency."""
 
     def __init__(self, sources: Sources, scanned_bytes_max: int) -> None:
         self.scanned_bytes = 0
@@ -37,7 +37,7 @@ class Supply:
             await self._answer(question, lane)
 
     async def close(self) -> None:
-        """Ends the scans that were not read to their end. No lane may be served any more."""
+        """Ends the unfinished scans. Call it only when no socket is being served."""
         while self._scans:
             _, pages = self._scans.popitem()
             if isinstance(pages, AsyncGenerator):

@@ -1,6 +1,6 @@
-"""Keeps the ranges that queries have read lately, so that the next question about the same files reads no disk.
+"""Caches the ranges that queries have read recently, so that the next query on the same files reads no disk.
 
-Hazard: it holds plain contents of all callers. Look into it only for a caller who has just opened that very version.
+Hazard: it contains the plaintext of all callers. Read it only for a caller who has just opened that exact version.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from dwd.base.clock import Clock
 
 UNUSED_SECONDS = 60.0
 ENTRY_BYTES = 2_048
-"""What a range costs beside its bytes, with the longest key. So tiny ranges cannot be kept without end."""
+"""The overhead of an entry with the longest key. Counting it bounds the number of tiny ranges."""
 
 
 class RecentRanges:
-    """One for each node. It holds at most `limit()` bytes, and nothing that was not used for UNUSED_SECONDS."""
+    """A node's cache. It stores at most `limit()` bytes, and evicts ranges that are unused for UNUSED_SECONDS."""
 
     def __init__(self, clock: Clock, limit: Callable[[], int]) -> None:
         self._clock, self._limit = clock, limit
@@ -31,7 +31,7 @@ class RecentRanges:
         return None if kept is None else kept[0]
 
     def use(self, name: Hashable, data: bytes) -> None:
-        """Keeps a range, or keeps it for longer."""
+        """Adds a range, or refreshes it."""
         if self._kept.pop(name, None) is None:
             self._bytes += len(data) + ENTRY_BYTES
         self._kept[name] = data, self._clock.monotonic()

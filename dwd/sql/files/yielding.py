@@ -1,9 +1,9 @@
-"""Makes the reads of queries yield to the requests of storage clients.
+"""Throttles the reads of queries in favour of storage clients.
 
-While no client is about, queries read at full speed. Each request of a client buys a short time in which all queries
-together read one small piece after another, and rest after each.
+While no client is active, queries read at full speed. Each client request adds a short period in which all queries
+together read one small piece at a time, and pause after each.
 
-Invariant: requests are watched only while queries read, so they cost nothing more at other times.
+Invariant: requests are observed only while queries read, so they cost nothing extra at other times.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from dwd.runtime.budget import LEND_SECONDS, ByteBudget
 from dwd.runtime.pacing import Pacer
 
 ROOM_BYTES = READING_BYTES_MAX // 2
-"""All queries of a node together fetch so much at a time. The other half of the node's room is left to clients."""
+"""All queries of a node together fetch this much at a time. The other half of the memory budget is left to clients."""
 SMALL_PIECE_BYTES = 256 * KIB
 SECONDS_A_REQUEST = 0.02
-"""Each request makes queries yield for this long. From 50 requests a second on, they always yield."""
+"""Each request throttles queries for this long. From 50 requests a second on, they are always throttled."""
 AHEAD_SECONDS_MAX = 1.0
-"""Gateway workers tell of their requests once a second."""
+"""Gateway workers report their requests once a second."""
 PASSING_ON_SECONDS = 0.000_5
-"""A piece is taken to cost so much more on its way to the worker."""
+"""The assumed extra cost of sending a piece to the worker."""
 WORK_SECONDS_MAX = 0.05
-"""A piece that takes longer has waited for a disk or a depot, which is no reason to rest longer."""
+"""A piece that takes longer has waited for a disk or a remote tier, which is no reason to pause longer."""
 QUERY_ACTIONS = "sql:"
-"""The actions of queries begin with this. Queries do not yield to each other."""
+"""The prefix of the actions of queries. Queries do not throttle each other."""
 
 
 class Yielding:
@@ -63,7 +63,7 @@ class Yielding:
 
     def _observe(self, request: Request) -> None:
         now = self._clock.monotonic()
-        if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list, because the seam is walking the old one
+        if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list: the middleware is iterating the old one
             self._seam.observers = [one for one in self._seam.observers if one != self._observe]
         elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
             self._yields_until = min(max(self._yields_until, now) + SECONDS_A_REQUEST, now + AHEAD_SECONDS_MAX)

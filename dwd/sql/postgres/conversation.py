@@ -1,6 +1,6 @@
-"""Serves one client that has signed in: it feeds the session's state machine, and does what that asks for.
+"""Serves one authenticated client: feeds the session's state machine, and performs the actions that it returns.
 
-Invariant: a session ends when its key or token is no longer in force, and when it has been idle for too long.
+Invariant: a session ends when its key or token is no longer valid, or when it has been idle for too long.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from dwd.sql.postgres.sign_in import Visitor
 RUNS_MAX = 4
 """Each portal that is suspended holds a batch of rows."""
 STEPS_A_TURN = 32
-"""A pipeline or a script of commands lets other work run after so many steps."""
+"""A pipeline or a script of commands lets other work run after this many steps."""
 STEP_BYTES = 64
-"""A message counts one more step for so many of its bytes, because it is read on the event loop."""
+"""This many bytes of a message count as one more step, because it is parsed on the event loop."""
 
 
 @cache
@@ -45,7 +45,7 @@ def _time_zones() -> Mapping[str, str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Means:
-    """What all conversations of a node share."""
+    """The dependencies that all sessions of a node share."""
 
     queries: Queries
     accounts: Accounts
@@ -70,7 +70,7 @@ class Conversation:
         self._heard_at = self._queried_at = means.clock.monotonic()
 
     async def serve(self, settings: Mapping[str, str], idle_seconds: float) -> None:
-        """Returns when the client says goodbye. Raises a DwError that is for the client, or TimeoutError."""
+        """Serves until the client ends the session. Raises a DwError to send to the client, or TimeoutError."""
         session = Session(settings, self._means.time_zones)
         try:
             await self._link.send(session.ready())
@@ -90,12 +90,12 @@ class Conversation:
             self._current.cancel()
 
     def doubt(self) -> None:
-        """Has the session look whether its key or token is still in force."""
+        """Makes the session check whether its key or token is still valid."""
         self._doubted = True
         self._link.wake()
 
     def leave(self) -> None:
-        """Has the session end once it is idle: all that has come is answered, and no result is left half read."""
+        """Ends the session once it is idle: every message is answered, and no result is partly read."""
         self._leaving = True
         self._link.wake()
 

@@ -1,4 +1,4 @@
-"""A query whose parts a session takes one by one, also across messages, and which another connection may cancel."""
+"""A running query. A session reads its result part by part, across messages, and another connection may cancel it."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Running:
         self._cancelled = True
 
     async def stop(self) -> None:
-        """Returns once the query has given its slot back."""
+        """Stops the query, and returns once it no longer counts against the concurrency limit."""
         await self._parts.aclose()
 
 

@@ -1,6 +1,6 @@
-"""The start of a connection: encryption, the version of the protocol, and the proof of a key or a token (ADR 0139).
+"""Starts a connection: negotiates encryption and the protocol version, and authenticates a key or token (ADR 0139).
 
-Invariants: nobody is asked for a proof where others could read it. Every proof passes the seam as a request.
+Invariants: credentials are never requested where others could read them. Each attempt passes the request middleware.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Visitor:
 
 
 class Reception:
-    """Each method raises a DwError that is for the client, or OSError."""
+    """Authenticates new connections. Each method raises a DwError to send to the client, or OSError."""
 
     def __init__(self, accounts: Accounts, seam: Seam, options: PostgresOptions) -> None:
         self._accounts, self._seam, self._options = accounts, seam, options

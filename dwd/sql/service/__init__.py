@@ -1,1 +1,1 @@
-"""What stands between the doors and the engine: limits, turns, charges, and the record of every query."""
+"""The layer between the APIs and the engine: limits, queueing, usage accounting and the record of every query."""

@@ -16,7 +16,7 @@ _DEFAULTS = Limits()
 
 
 class WatchAnswer(StrEnum):
-    """What is done with a query in which the injection watch has found something. Each of them raises the alert."""
+    """The action on a query that looks like SQL injection. Every action raises the alert."""
 
     ALERT = "alert"
     REFUSE = "refuse"

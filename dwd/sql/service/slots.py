@@ -1,7 +1,7 @@
-"""Lets a few queries run at once, and has the others wait their turn.
+"""Limits the number of concurrent queries, and queues the others fairly.
 
-Invariants: a free slot goes to the waiting user who holds the fewest. Among equals it goes to the one who has waited
-longest since their last turn. One user's queries start in their order.
+Invariants: the waiting user with the fewest running queries goes next. Among equals it is the one who has waited
+longest since their last turn. One user's queries start in order.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from dwd.sql.core.errors import Failure
 
 USER_WAITING_MAX = 64
 CROWDED = 256
-"""With so many waiting, only a user who has nothing waiting may join. So a few users cannot fill the line."""
+"""With this many waiting, only a user with no waiting query may join. So a few users cannot fill the queue."""
 WAITING_MAX = 512
 
 
 class Slots:
-    """The slots of one node. `sizes` tells how many there are now, and how many of them one user may hold."""
+    """The queue of one node. `sizes` returns the current concurrency limits for the node and for one user."""
 
     def __init__(self, sizes: Callable[[], tuple[int, int]]) -> None:
         self._sizes = sizes
@@ -38,7 +38,7 @@ class Slots:
 
     @asynccontextmanager
     async def held(self, user: str, *, wait_seconds: float) -> AsyncIterator[None]:
-        """Raises Busy sql.busy where too many wait, or no slot comes free in time."""
+        """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
         own = len(self._lines.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
             raise Failure.BUSY.error(f"{self.waiting} queries wait on this node, and {own} of them are yours")

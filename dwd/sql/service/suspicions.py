@@ -1,9 +1,9 @@
-"""Tells the alert, the trail and the history of events what the injection watch has found.
+"""Reports suspected SQL injection to the alert, the audit log and the cluster's events.
 
-The trail gets a finding as the monitor writes them, so `dwctl security events` and the sinks of a SIEM show it.
+The audit record has the format of intrusion detection, so `dwctl security events` and SIEM sinks show it.
 
-Invariants: in each period, one user causes one finding at once, and one more that counts the rest. A node sends
-control one event in EVENT_SECONDS at most, and control keeps one for each user and quarter of an hour.
+Invariants: in each period, a user causes one immediate finding, and one more that counts the rest. A node sends at most
+one event in EVENT_SECONDS to the control group, which keeps one for each user and quarter of an hour.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ PERIOD_SECONDS = 60.0
 EVENT_SECONDS = 5.0
 EVENT_KEPT_MS = 15 * 60 * 1000
 USERS_MAX = 64
-"""At most this many users get findings in a period. The queries of others still have their records in the trail."""
+"""At most this many users get findings in a period. The queries of others are still recorded in the audit log."""
 
 _SEEN = counter(
     "dwd.sql.suspicious",
@@ -65,17 +65,17 @@ class Suspicions:
         self._told: dict[str, _Told] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
-        """The event of each user that control does not have yet."""
+        """Each user's event that the control group does not have yet."""
         for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
             _SEEN.add(0, technique=technique.value)
 
     def leaves_alone(self, request: Request) -> bool:
-        """Returns whether the monitor's allow-list names the caller for this detector."""
+        """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""
         caller = Subject(who=request.who, credential=request.credential, place=places_of(request.address)[0])
         return is_allowed(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())
 
     def report(self, request: Request, findings: tuple[Finding, ...], *, refused: bool) -> None:
-        """Tells of one query. Neither the names nor the values of its parameters are told."""
+        """Reports one query, without the names or values of its parameters."""
         _SEEN.add(1, technique=findings[0].technique.value)
         user = request.who
         if user in self._told:

@@ -1,4 +1,4 @@
-"""What a scan asks before it reads: whether the asker's role, scope and token allow it, and whether the seam does."""
+"""The access checks before a table scan: the requester's role, scope and token, and the request middleware."""
 
 from __future__ import annotations
 
@@ -22,25 +22,25 @@ class Right(Enum):
 
 
 class Gate(Protocol):
-    """Judges for one asker. The policies of buckets are not its affair: they are asked with `caller`."""
+    """Checks the access of one requester. Bucket policies are evaluated separately, with `caller`."""
 
     @property
     def caller(self) -> Caller: ...
 
     def reaches(self, bucket: str) -> bool:
-        """Returns whether the asker's scope has anything in the bucket."""
+        """Returns whether the requester's scope includes anything in the bucket."""
         ...
 
     def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
-        """See `Asker.remember`."""
+        """See `Requester.remember`."""
         ...
 
     async def check_again(self, request: Request) -> None:
-        """See `Seam.check_again`."""
+        """Repeats the middleware's checks of the request."""
         ...
 
     def passing(
         self, right: Right, bucket: str = "", prefix: str = "", *, audit: Audit = Audit.OFF
     ) -> AbstractAsyncContextManager[Request]:
-        """Has the work inside checked and recorded, at least at the level `audit`. Raises as `Seam.passing` does."""
+        """Checks and records the enclosed work, at least at the level `audit`. Raises the middleware's errors."""
         ...

@@ -49,7 +49,7 @@ def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
 
 
 def _outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
-    """Returns the first statement's first tokens outside brackets, with the outermost brackets, and where it ends."""
+    """Returns the leading top-level tokens of the first statement, including outermost brackets, and where it ends."""
     outer: list[Token] = []
     depth = 0
     for count, token in enumerate(tokens(text), 1):
