@@ -1,1 +1,4 @@
-"""Alerts: rules that are judged, their states, and the channels that tell people."""
+"""Evaluates alert rules, tracks the state of alerts, and sends notifications.
+
+API calls enter in `engine.service`. `engine.evaluation` evaluates the rules, and `engine.dispatcher` notifies.
+"""

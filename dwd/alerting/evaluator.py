@@ -1,6 +1,6 @@
-"""Judges rules by the history of all nodes. It keeps no alert: that is the engine's work.
+"""Evaluates rules against the metric history of all nodes. The engine, not this module, stores the alerts.
 
-Rules that look at the present share one call to each node. Forecasts and anomalies read days, and are judged seldom.
+Rules on current values share one call to each node. Forecasts and anomalies read days of data, and run less often.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _log = structlog.get_logger("dwd.alerting")
 
 
 class Judge(Protocol):
-    """What the engine asks."""
+    """The interface through which the engine evaluates rules."""
 
     async def evaluate(self, rules: Sequence[Rule]) -> list[Judgement]:
         """Judges those of the rules that are due, within `ASK_SECONDS`. What fails is reported as not judged."""

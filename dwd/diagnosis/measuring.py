@@ -29,7 +29,7 @@ PAGE_BYTES = 4 * KIB
 PIECE_BYTES = BLOCK_BYTES
 FILE_BYTES_MAX = 64 * MIB
 ROOM_FACTOR = 16
-"""A disk must have so many times the file's size free, or the file would take what clients need."""
+"""A disk must have this multiple of the file's size free, so that the file takes no space that clients need."""
 PROFILE = "rs-4-2"
 
 
@@ -42,7 +42,7 @@ def rate_of(measure: Measure, target: str, samples: Sequence[float], sample_byte
 
 
 def sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure:
-    """Times small writes until they are durable. Like the log's, they go to space that the file has. Raises OSError."""
+    """Times small durable writes. Like the log's writes, they go to preallocated space. Raises OSError."""
     page = os.urandom(PAGE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         _write(file.fileno(), page, 0)

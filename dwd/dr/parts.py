@@ -1,4 +1,4 @@
-"""What disaster recovery works with on a node."""
+"""Holds the dependencies of backups, drills and runbooks on one node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ V = TypeVar("V")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DrParts:
-    """The parts of a node that backups, drills and runbooks have in common."""
+    """The node's services that backups, drills and runbooks share."""
 
     cluster: ClusterId
     node: NodeId
@@ -30,7 +30,7 @@ class DrParts:
     ring: Keyring
     remotes: Remotes
     scratch: Path
-    """A directory of this node for what may be lost. Whoever needs it makes it."""
+    """A local directory for temporary data. Whoever needs it creates it."""
     own_directories: tuple[Path, ...] = ()
     """The directories that are lost with this node. No repository may lie there."""
     portable: frozenset[str]
@@ -38,7 +38,7 @@ class DrParts:
     local: frozenset[str] = frozenset()
     """The names of the other settings."""
     jobs: Callable[[], JobBook]
-    """Returns the book, which exists only once all kinds of jobs do."""
+    """Returns the job store, which is built only after all job kinds are."""
     admin: AdminSocket = field(default_factory=AdminSocket)
 
     @property
@@ -50,7 +50,7 @@ class DrParts:
         return self.objects.clock
 
     def deadline(self, seconds: float = CALL_SECONDS) -> float:
-        """Returns a deadline on the clock's monotonic side."""
+        """Returns a deadline in monotonic time."""
         return self.clock.monotonic() + seconds
 
     def records(self, kind: str, shape: type[V]) -> Records[V]:

@@ -1,1 +1,4 @@
-"""What a node does as a pod of the Helm chart: it joins through a Secret, and upgrades through its StatefulSet."""
+"""Lets a node run as a pod of the Helm chart.
+
+A pod joins the cluster through `join_secret`. An upgrade enters in `switcher`, which patches the StatefulSet.
+"""

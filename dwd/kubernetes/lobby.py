@@ -1,4 +1,4 @@
-"""The Secret `<StatefulSet>-lobby`, through which pods become nodes (ADR 0170).
+"""Manages the Secret `<StatefulSet>-lobby`, through which pods join the cluster (ADR 0170).
 
     cluster      the id of the cluster, once there is one
     pod.<name>   empty while that pod asks to join, then its token; the pod removes the key when it has joined
@@ -25,7 +25,7 @@ _POD = "pod."
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Notices:
-    """What the Secret holds."""
+    """The content of the join Secret."""
 
     resource_version: str
     cluster: str
@@ -37,7 +37,7 @@ class Notices:
 
 
 class Lobby:
-    """Raises what `ApiServer` raises."""
+    """Reads and updates the join Secret. Raises whatever `ApiServer` raises."""
 
     def __init__(self, api: ApiServer, stateful_set: str) -> None:
         self._api = api
@@ -55,7 +55,7 @@ class Lobby:
         )
 
     async def claim(self, cluster: str) -> Notices:
-        """Writes the cluster's id, unless it stands there. Raises SafetyRefused where another one does."""
+        """Writes the cluster's id, unless it is already set. Raises SafetyRefused if a different id is set."""
         seen = await self.read()
         for _ in range(CLAIMS_MAX):
             if seen.cluster:

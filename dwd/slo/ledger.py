@@ -1,4 +1,4 @@
-"""Reads budgets from this node's copy of control. It needs no quorum and wakes nobody, so it works in an outage."""
+"""Reads error budgets from the local control replica. It needs no quorum and wakes nobody, so it works in an outage."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ _ONE = "log"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MaintenanceLog:
-    """The maintenance windows that have begun, by the names that they have as silences. Alerting forgets them soon."""
+    """The maintenance windows that have begun, keyed by silence name. Alerting keeps them only briefly."""
 
     windows: dict[str, Exclusion]
 
 
 class Ledger:
-    """It holds no state. Every call raises Unavailable on a node without a copy of control."""
+    """A stateless reader. Every call raises Unavailable on a node without a replica of the control group."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -47,7 +47,7 @@ class Ledger:
 
     @property
     def now(self) -> int:
-        """Unix seconds."""
+        """The current time in Unix seconds."""
         return self._clock.unix_ms() // 1000
 
     @property
@@ -58,7 +58,7 @@ class Ledger:
         return rolling(self.now, self.zone)
 
     async def current(self) -> tuple[Standing, ...]:
-        """Returns how the objectives in force stand over the last 30 days."""
+        """Returns the status of each active objective over the last 30 days."""
         return await self.standings(self.catalogue.known(), self.rolling())
 
     async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
@@ -75,7 +75,7 @@ class Ledger:
         return tuple([await self._with_gaps(standing(one, sums, period, now), period) for one, sums in pairs])
 
     async def _with_gaps(self, one: Standing, period: Period) -> Standing:
-        """Leaves out the last hour, of which the nodes may not have sent the good time yet."""
+        """Ignores the last hour, for which the nodes may not have reported their good time yet."""
         end = min(period.end, int(self.now - QUIET_SECONDS) // QUARTER * QUARTER)
         if one.objective.indicator is not Indicator.EXPOSURE or one.objective.bucket or end <= period.start:
             return one
@@ -104,7 +104,7 @@ class Ledger:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _now_in(self, period: Period) -> int:
-        """The last 30 days are never over, even if a quarter has ended since the period was made."""
+        """Treats the rolling 30 days as still open, even if a quarter has ended since the period was created."""
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
     def _windows(self) -> dict[str, Exclusion]:

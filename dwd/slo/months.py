@@ -33,7 +33,7 @@ _KIND = "slo.report"
 
 
 class Months:
-    """It holds no state, and reads as the ledger does."""
+    """Provides the monthly reports. It is stateless, and reads as `SloReader` does."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -87,9 +87,9 @@ class Months:
 
 
 class Closer:
-    """Worker "slo.report": control's leader stores the report of each month, and hands it to `send`.
+    """Worker "slo.report": the control group's leader stores each month's report, and passes it to `send`.
 
-    A report is stored before it is sent, and marked afterwards. So `send` has to ignore an edition that it has had.
+    A report is stored before it is sent, and marked afterwards. So `send` must ignore an edition that it already got.
     """
 
     name = "slo.report"

@@ -1,4 +1,4 @@
-"""What SLOs use of alerting: its maintenance windows, and its outbox for the monthly report."""
+"""Connects SLOs to alerting: reads its maintenance windows, and formats the monthly report for its outbox."""
 
 from __future__ import annotations
 

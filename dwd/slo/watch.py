@@ -1,4 +1,4 @@
-"""Keeps the budgets fresh: as gauges on control's leader, and as a hold on rebalancing on every node."""
+"""Refreshes the error budgets, for the gauges on the control group's leader and to pause rebalancing on every node."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ _FIGURES: dict[Gauge, Callable[[Standing], float | None]] = {
 
 
 class Watch:
-    """Worker "slo.budgets". `hold` is told at each look whether rebalancing has to wait."""
+    """Worker "slo.budgets". Each poll calls `hold` with whether rebalancing must wait."""
 
     name = "slo.budgets"
     idle_seconds = 5.0

@@ -1,1 +1,4 @@
-"""Releases side by side on one machine, and the supervisor that runs the active one."""
+"""Installs releases side by side on one machine, and supervises the daemon of the active one.
+
+An installation enters in `installer`. A switch goes from `switcher` through `rpc` to the node's `supervisor`.
+"""

@@ -1,4 +1,4 @@
-"""Asks a release that does not run yet whether it could: by its own commands, which change nothing."""
+"""Checks whether an installed release could run here, by calling that release's own read-only commands."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from dwd.slots.shelf import Shelf, Slot
 
 EXAMINE_SECONDS = 240.0
 REMEMBERED_SECONDS = 300.0
-"""An operator has so long to read a plan and agree to it."""
+"""How long a pass is cached, so that an operator can read and confirm a plan."""
 NICE = 10
 """An examination takes seconds of processor time, and runs beside a daemon that has clients."""
 FAULTS_MAX = 50
@@ -40,10 +40,10 @@ class _Passed:
 
 
 class Examiner:
-    """Examines one release at a time, because a trial takes disk space. `own_faults` hold for every release.
+    """Examines one release at a time, because a trial takes disk space. `own_faults` apply to every release.
 
-    Starting an upgrade plans it twice, so a release that has passed is not run again for a while. That ends when its
-    slot, the settings or the `marker` of the data's version change. A release that has failed is always run again.
+    Starting an upgrade plans it twice, so a pass is cached for a while. The cache is dropped when the slot, the
+    settings or the `marker` of the data's version change. A failure is never cached.
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class Examiner:
         self._passed: _Passed | None = None
 
     async def examine(self, release: Release) -> Fitness:
-        """Raises NotFound."""
+        """Returns whether the release can run here. Raises NotFound."""
         slot = self._shelf.slot(release)
         known = (series for series in SERIES if series.name == release.series)
         series = next(known, Series(name=release.series, follows="", version=0))
@@ -84,7 +84,7 @@ class Examiner:
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
     async def _recalled_or_run(self, slot: Slot) -> Fitness:
-        """The grounds are taken first, so that a change during the run counts as one after it."""
+        """Reads the cache key before the run, so that a change during the run invalidates the result."""
         installed = slot.path.lstat()
         grounds = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
         passed = self._passed

@@ -1,7 +1,7 @@
-"""Puts a release on the shelf: from a signed artefact, or by a link to an environment that root has made already.
+"""Installs a release from a signed artefact, or links to an environment that root has already created.
 
-A slot is built under another name, synced, and renamed. An installation that was killed goes on after the last wheel
-that it had unpacked. One that fails leaves nothing, so that a full disk gets its space back.
+A slot is built under a temporary name, synced, and renamed. A killed installation resumes after the last wheel that it
+unpacked. A failed one removes its files, so that a full disk gets its space back.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 class Shelved:
     slot: Slot
     changed: bool
-    """False where the very same thing was there already."""
+    """False if an identical slot was already installed."""
 
 
 def install(shelf: Shelf, path: Path, *, libraries: Path | None = None) -> Shelved:
     """Installs an artefact. `libraries` is an environment that has the dependencies which the artefact lacks.
 
-    Raises AlreadyExists for another build of the release, and whatever `Artefact.open` and `Shelf.changing` raise.
+    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.
     """
     lent = libraries and environment.libraries_of(libraries)
     with shelf.changing(), Artefact.open(path, shelf.trusted()) as artefact:
@@ -62,9 +62,9 @@ def install(shelf: Shelf, path: Path, *, libraries: Path | None = None) -> Shelv
 
 
 def adopt(shelf: Shelf, root: Path) -> Shelved:
-    """Links an environment in. No signature is asked for: who may write the shelf may trust any key as well.
+    """Links to an environment. It needs no signature: whoever can write the directory can also add a trusted key.
 
-    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `Shelf.changing` raises.
+    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.changing` raises.
     """
     target = root.resolve()
     environment.require_own(target)

@@ -1,4 +1,4 @@
-"""Decides which slots may go. The active one never may, and the one before it stays as the way back."""
+"""Removes old slots. The active slot is never removed, and the previous one is kept for a rollback."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.slots.shelf import Shelf
 
 
 def way_back(stint: Stint | None) -> Release | None:
-    """Returns the release that a rollback would bring. One that was given up or rolled back is none."""
+    """Returns the release that a rollback would activate, unless that one has failed or was rolled back."""
     if stint is None or not stint.previous:
         return None
     previous = Release.parse(stint.previous)
@@ -19,7 +19,7 @@ def way_back(stint: Stint | None) -> Release | None:
 
 
 def remove(shelf: Shelf, stint: Stint | None, release: Release, *, force: bool) -> None:
-    """Raises SafetyRefused, and whatever `Shelf.remove` raises."""
+    """Removes one slot. Raises SafetyRefused, and whatever `ReleaseDirectory.remove` raises."""
     if stint is not None and stint.release == str(release):
         raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another one first")
     if release == way_back(stint) and not force:
@@ -29,9 +29,9 @@ def remove(shelf: Shelf, stint: Stint | None, release: Release, *, force: bool) 
 
 
 def prune(shelf: Shelf, stint: Stint | None) -> list[Release]:
-    """Removes what is older than both, and what unfinished changes left. Returns the releases that went.
+    """Removes slots older than the active and the previous one, and leftover files. Returns the removed releases.
 
-    Raises NotFound where the active release is not installed.
+    Raises NotFound if the active release is not installed.
     """
     with shelf.changing():
         shelf.sweep(".new-*")
@@ -39,7 +39,7 @@ def prune(shelf: Shelf, stint: Stint | None) -> list[Release]:
     if stint is None:
         return []
     active = shelf.slot(Release.parse(stint.release)).release  # all slots are older than a name that was made up
-    # The daemon's user writes the stint, so its word alone does not give up the release before the active one.
+    # The daemon's user can write the activation record, so that alone never justifies removing the previous release.
     before = max((release for release in shelf.releases() if release < active), default=active)
     oldest_kept, removed = min(way_back(stint) or before, before), []
     for release in shelf.releases():

@@ -1,4 +1,4 @@
-"""The directory of slots. It belongs to root, and neither the daemon nor its supervisor ever writes to it.
+"""Manages the release directory. It belongs to root, and neither the daemon nor its supervisor ever writes to it.
 
     trusted/NAME.pub    the public keys whose artefacts may be installed, in hex
     1.1.0/              a slot: a virtual environment, or a link to one
@@ -6,7 +6,7 @@
     .new-1.1.0/         an installation that has not finished
     .old-1.1.0/         a removal that has not finished
 
-Invariant: a name that is a release stands for a whole slot, whenever the power fails.
+Invariant: an entry named after a release is always a complete slot, even after a power failure.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """Where an installed slot came from. One that was adopted, or that a package brought, has none."""
+    """Where an installed slot came from. An adopted slot, or one from a system package, has no origin."""
 
     manifest: Manifest
     signer: str
@@ -71,7 +71,7 @@ class Shelf:
         self.root = root.absolute()
 
     def releases(self) -> tuple[Release, ...]:
-        """Returns the installed releases, the oldest first. One whose Python is gone counts, and is found unfit."""
+        """Returns the installed releases, oldest first. One whose Python is missing is listed, but fails its check."""
         return releases_among(folder.parent.name for folder in self.root.glob("*/bin"))
 
     def place(self, release: Release) -> Slot:
@@ -79,7 +79,7 @@ class Shelf:
         return Slot(release=release, path=self.root / str(release))
 
     def slot(self, release: Release) -> Slot:
-        """Raises NotFound."""
+        """Returns the slot of an installed release. Raises NotFound."""
         if release not in (installed := self.releases()):
             raise NotFound(
                 "slot.not_installed",
@@ -103,7 +103,7 @@ class Shelf:
         return {path.stem: _public_key(path) for path in paths}
 
     def trust(self, key_file: Path) -> bool:
-        """Returns whether the key is new here. Raises InvalidArgument, AlreadyExists."""
+        """Adds a trusted key, and returns whether it is new. Raises InvalidArgument, AlreadyExists."""
         key, target = _public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
         with self.changing():
             if portable.exists(target):
@@ -169,7 +169,7 @@ class Shelf:
 
 @contextmanager
 def locked(path: Path, how: int) -> Iterator[None]:
-    """Holds a flock on a file or directory. Raises BlockingIOError where somebody is in the way."""
+    """Holds a flock on a file or directory. Raises BlockingIOError if a conflicting lock is held."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, how | fcntl.LOCK_NB)

@@ -1,9 +1,9 @@
-"""Keeps the upgrades of a cluster, and what happened to each node, as records of control.
+"""Stores the cluster's upgrades, and the progress of each node, as records in the control group.
 
     upgrade.run/NUMBER                   an `Upgrade`
-    upgrade.node/NUMBER/WAY/NODE         a `Passage`; WAY is "forth" or "back"
+    upgrade.node/NUMBER/WAY/NODE         a `NodeUpgrade`; WAY is "forth" or "back"
 
-Invariant: only the newest upgrade can be open. Each takes the next number, and control refuses a number that is taken.
+Invariant: only the newest upgrade can be open. Each takes the next number, and the group rejects a duplicate.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ _TOLD = {
     Phase.ROLLING_BACK: "is being rolled back: {reason}",
     Phase.ROLLED_BACK: "was rolled back",
 }
-"""How the event of entering each phase ends."""
+"""The end of the event text for entering each phase."""
 
 
 class UpgradeBook:
-    """It holds no state. Its coroutines are linearizable, and raise what proposing and asking raise."""
+    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
 
     def __init__(self, meta: RecordKeeper, clock: Clock) -> None:
         self._clock = clock
@@ -59,15 +59,15 @@ class UpgradeBook:
         return upgrade
 
     async def passages(self, number: int) -> list[Passage]:
-        """Returns those of an upgrade in the order in which they began."""
+        """Returns the node upgrades of an upgrade, in the order in which they began."""
         return _in_order([kept.value async for kept in self._passages.each(f"{numbered(number)}/")])
 
     def known(self, copy: RecordCopy) -> list[Upgrade]:
-        """Does as `history`, from this node's copy of control. It needs no quorum, and may be behind."""
+        """Reads `history` from the local replica of the control group. It needs no quorum, and may be stale."""
         return [kept.value for kept in self._upgrades.known(copy)]
 
     def known_passages(self, copy: RecordCopy, number: int) -> list[Passage]:
-        """Does as `passages`, from this node's copy of control."""
+        """Reads `passages` from the local replica of the control group."""
         return _in_order([kept.value for kept in self._passages.known(copy, f"{numbered(number)}/")])
 
     async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
@@ -86,7 +86,7 @@ class UpgradeBook:
         await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
 
     async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
-        """Keeps what `change` makes of the upgrade, which may raise to refuse. A new phase gets its time and event.
+        """Stores the result of `change`, which may raise to refuse. A new phase gets a timestamp and an event.
 
         Raises Conflict unless the upgrade is the newest.
         """
@@ -109,7 +109,7 @@ class UpgradeBook:
         return await until_uncontended(UPGRADES, attempt)
 
     async def note(self, job: RunningJob, number: int, passage: Passage) -> None:
-        """Keeps the passage in place of the node's last one in that direction."""
+        """Stores a node upgrade, replacing the node's previous one in that direction."""
         name = f"{numbered(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
         await self._passages.put(name, passage, event=_node_event(number, passage), fence=job.fence)
 

@@ -1,6 +1,6 @@
-"""Leads the nodes of a cluster, wave by wave, to the target of an upgrade or back to its source.
+"""Moves the cluster's nodes, wave by wave, to the target release of an upgrade or back to its source.
 
-Invariant: a wave begins only when no passage is under way, and the rest of the cluster can carry on without it.
+Invariant: a wave begins only when no node upgrade is in progress, and the cluster can work without the wave's nodes.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ FIRST_RUNNER = Release(1, 1, 0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trouble:
-    """Why a course has not reached its end. It is `ours` where the new release may be the cause."""
+    """Why a rollout did not complete. `ours` is true if the new release may be the cause."""
 
     reason: str
     ours: bool = True
 
 
 class Course:
-    """Works for one runner, in one direction. Force goes back although writes or redundancy suffer."""
+    """One runner's rollout in one direction. A forced rollback continues even if writes or redundancy suffer."""
 
     def __init__(
         self, parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
@@ -47,7 +47,7 @@ class Course:
         """This node, where the way back has ended with it still on the target."""
 
     async def run(self, only: str = "") -> Trouble | None:
-        """Returns once every node, or `only` the one of that name, has arrived; or why it cannot go on."""
+        """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
         free_at = self._parts.clock.monotonic()
         while True:
             passages, sight = await self._ferry.passages(), await self._cluster.sight()
@@ -66,7 +66,7 @@ class Course:
                 return self._failure(lost)
             wave, blocker = await self._wave(sight, pending, forth)
             if self._stays(wave[0]) and (trouble := self._failure(lost)):
-                return trouble  # somebody has to be left who can take the lost nodes back
+                return trouble  # one node must remain that can roll the lost nodes back
             if not blocker and self._stays(wave[0]):
                 self.straggler = await self._as_straggler(wave[0])
                 return None
@@ -83,7 +83,7 @@ class Course:
         return self._failure(await self._ferry.passages())
 
     async def fail(self, name: str, reason: str) -> Trouble:
-        """Records that a node which had arrived has failed after all."""
+        """Records that a node failed after it had completed its switch."""
         if (passage := (await self._ferry.passages()).get(name)) is None:  # it was removed before its turn
             return Trouble(reason=f"{name} failed: {reason}")
         return _trouble_of(await self._ferry.fail(passage, reason))
@@ -93,7 +93,7 @@ class Course:
         return next(map(_trouble_of, failed), None)
 
     def _lost(self, passages: Mapping[str, Passage], sight: Sight) -> dict[str, Passage]:
-        """Returns the failures of nodes that stay down. With force, those keep no other node on the new release."""
+        """Returns the failures of nodes that stay down. With force, they do not block the rollback of the others."""
         failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
         return {one.node: one for one in failed if self._forced and sight.nodes[one.node].is_down}
 
@@ -109,7 +109,7 @@ class Course:
         return Trouble(reason=burning) if burning else None
 
     def _pending(self, sight: Sight, passages: Mapping[str, Passage], forth: Mapping[str, Passage]) -> set[str]:
-        """A node on a third release is not taken back: an operator has put it there."""
+        """Returns the nodes still to switch. A node that an operator put on a third release is not rolled back."""
         left = {name for name in sight.nodes if name not in passages or passages[name].stage is not Stage.DONE}
         if not self._back:
             return left | {name for name, one in sight.nodes.items() if one.release == self._upgrade.source}
@@ -136,10 +136,10 @@ class Course:
         return wave, await self._holdup(sight, wave, ())
 
     async def _holdup(self, sight: Sight, wave: Sequence[NodeSight], gone: Collection[str]) -> str:
-        """Returns why the wave may not stop now. Those of it that are `gone` have been switched already."""
+        """Returns why the wave may not stop now. The nodes in `gone` have already been switched."""
         names = {one.name for one in wave}
         why = not_whole(sight, apart=gone) or (not_redundant(sight) if self._redundant and not gone else "")
-        # The new release may be why the cluster is not whole, so the way back asks for less.
+        # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
                 why = await self._objection(wave, forced=self._forced or not why or await self._has_failed(names))
@@ -151,14 +151,14 @@ class Course:
         return why and f"{first_few(sorted(names))} cannot leave: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
-        """Nobody waits for repair that a broken node holds up."""
+        """Detects a failed node, so that the rollout does not wait for a repair which that node blocks."""
         return any(one.stage is not Stage.DONE for name, one in (await self._forth()).items() if name in names)
 
     async def _objection(self, wave: Sequence[NodeSight], *, forced: bool) -> str:
         return "; ".join(await self._cluster.objections([one.row.node for one in wave], forced=forced))
 
     def _stays(self, node: NodeSight) -> bool:
-        """Somebody has to be left who can end the job."""
+        """Returns whether the node must keep its release for now, so that one node can still finish the job."""
         return self._back and node.row.node == self._parts.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
 
     async def _as_straggler(self, node: NodeSight) -> Straggler:

@@ -1,4 +1,4 @@
-"""Upgrades as operators deal with them. Starting one, and rolling it back, are jobs like any other."""
+"""Lets operators inspect, pause and resume an upgrade. Starting one and rolling it back are ordinary jobs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ START_SECONDS = 25.0
 
 
 class UpgradeDesk:
-    """It holds no state. Its calls raise NotFound before the first upgrade, and what proposing and asking raise."""
+    """A stateless service. Raises NotFound before the first upgrade, and whatever proposals and queries raise."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class UpgradeDesk:
         return None if other is None else await self._parts.live_job(other.job)
 
     async def pause(self) -> JobRow:
-        """A node that was told to switch does so, and no other follows. Raises Conflict where nothing runs."""
+        """Pauses the job. A switch that was already requested still completes. Raises Conflict if no job runs."""
         if (row := await self.job()) is None:
             upgrade = await self.book.require_newest()
             message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
@@ -46,7 +46,7 @@ class UpgradeDesk:
         return await self._jobs().ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
 
     async def resume(self, *, by: str) -> JobRow:
-        """Lets a paused job go on, or starts a new one where the last has ended short. Raises Conflict otherwise."""
+        """Resumes a paused job, or starts a new one if the last one ended early. Raises Conflict otherwise."""
         jobs = self._jobs()
         if (row := await self.job()) is not None:
             return await jobs.ask(row.job, JobWish.RESUME, deadline=self._parts.deadline())

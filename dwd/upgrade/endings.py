@@ -1,4 +1,4 @@
-"""The ways in which the jobs of an upgrade end short of the target: they stop, go back, or are cancelled."""
+"""Ends an upgrade's job before it reaches the target, by a stop, a rollback or a cancellation."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def require_held_by(upgrade: Upgrade, job: int) -> None:
 
 
 async def keep(parts: UpgradeParts, job: RunningJob, changed: Upgrade) -> Upgrade:
-    """Keeps what a job has made of the upgrade that it holds."""
+    """Stores the job's changes to the upgrade that it owns."""
 
     def change(old: Upgrade) -> Upgrade:
         require_held_by(old, job.id)
@@ -45,7 +45,7 @@ async def keep(parts: UpgradeParts, job: RunningJob, changed: Upgrade) -> Upgrad
 
 
 async def stop(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
-    """Returns the error that the job ends with. A node that has failed keeps its notices until they run out."""
+    """Stops the upgrade, and returns the job's error. A failed node keeps its restart notices until they expire."""
     return stopped(await keep(parts, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 
 
@@ -56,7 +56,7 @@ def stopped(upgrade: Upgrade) -> DwError:
 
 
 async def go_back(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, forced: bool = False) -> Upgrade:
-    """Takes every node back to the source. Raises Conflict upgrade.stopped where one does not arrive."""
+    """Rolls every node back to the source release. Raises Conflict upgrade.stopped if a node fails to switch."""
     if upgrade.phase is Phase.ROLLED_BACK:
         return upgrade
     course = Course(parts, job, upgrade, back=True, forced=forced)
@@ -68,7 +68,7 @@ async def go_back(parts: UpgradeParts, job: RunningJob, upgrade: Upgrade, *, for
 
 @asynccontextmanager
 async def stopping_on_error(parts: UpgradeParts, job: RunningJob) -> AsyncIterator[None]:
-    """An error that ends the job also stops its upgrade, so that the record tells why nothing goes on."""
+    """Stops the upgrade when an error ends its job, so that the record shows the reason."""
     try:
         yield
     except DwError as error:
@@ -78,7 +78,7 @@ async def stopping_on_error(parts: UpgradeParts, job: RunningJob) -> AsyncIterat
 
 
 async def cancelled(parts: UpgradeParts, job: RunningJob) -> None:
-    """Leaves each node on the release that it has, and lets all serve."""
+    """Leaves each node on its current release, and returns all nodes to service."""
     await notices.withdraw(parts, job, own=True)
     await _stop_if_held(parts, job, f"job {job_name(job.id)} was cancelled")
 

@@ -1,10 +1,10 @@
-"""Takes nodes from one release to another, stage by stage (`dwd.upgrade.core.values.Stage`).
+"""Moves nodes from one release to another, stage by stage (`dwd.upgrade.core.values.Stage`).
 
-Invariant: a stage is written to control, under the job's lease, before its work begins. So a runner that takes over
-finds every node that may be away, and finishes those before it sends another.
+Invariant: a stage is written to the control group, under the job's lease, before its work begins. So a runner that
+takes over finds every node that may be out of service, and finishes those before it starts another.
 
-Hazard: the order to switch carries no lease. The lease is looked at just before it is sent, and a rollback looks at
-every node again in the end. A runner that freezes between the two can still restart one node late.
+Hazard: the switch request carries no lease. The lease is checked just before the request is sent, and a rollback
+rechecks every node at the end. A runner that freezes between check and request can still restart one node late.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from dwd.upgrade.core.values import Method, Passage, Stage, Upgrade
 from dwd.upgrade.parts import UpgradeParts
 
 PATIENCE_SECONDS = 420.0
-"""A stage fails after so long without progress. A drain and a supervisor's wait for a start both fit in."""
+"""A stage fails after this long without progress. It covers a drain and the supervisor's start timeout."""
 CRASHES_MAX = 3
 HOOK_TRIES_MAX = 10
-"""A hook may end the daemon that calls it, and switch nothing. Each runner would then begin its patience anew."""
+"""A hook may kill the calling daemon without switching anything. Each new runner would then restart the timeout."""
 NODES_A_SECOND = 50
-"""A look asks every node, so a large cluster is looked at less often."""
+"""Each poll queries every node, so a large cluster is polled less often."""
 POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
 
 Holdup = Callable[[Sight, Sequence[NodeSight], Collection[str]], Awaitable[str]]
@@ -55,13 +55,13 @@ _NODES = metrics.counter(
 
 
 def poll_seconds(sight: Sight, waited_seconds: float) -> float:
-    """What has taken long is looked at less often, which makes it a tenth longer at most."""
+    """Returns the poll interval. It grows with the wait, and lengthens the wait by at most a tenth."""
     return max(POLL_SECONDS, len(sight.nodes) / NODES_A_SECOND, min(waited_seconds / 10, POLL_SECONDS_MAX))
 
 
 @dataclass(slots=True, kw_only=True)
 class _Waiting:
-    """What this runner knows of a node in its present stage. Another runner begins anew."""
+    """What this runner knows of a node in its current stage. A new runner starts without it."""
 
     since: float
     counted: bool = False
@@ -71,9 +71,9 @@ class _Waiting:
 
 
 class Ferry:
-    """Works for one runner, in one direction. `heals`: a node is done only once redundancy is restored.
+    """Switches nodes for one runner, in one direction. With `heals`, a node is done only once redundancy is restored.
 
-    `holdup` says why a wave may not stop now. It is asked once more at the last moment: another node may have failed.
+    `holdup` returns why a wave may not stop now. It is called again at the last moment: another node may have failed.
     """
 
     def __init__(
@@ -87,13 +87,13 @@ class Ferry:
         self.release = upgrade.source if back else upgrade.order.target
 
     async def passages(self) -> dict[str, Passage]:
-        """Returns those of this direction, by the names of their nodes."""
+        """Returns the node upgrades in this direction, keyed by node name."""
         return {
             one.node: one for one in await self._parts.book.passages(self._upgrade.number) if one.back == self._back
         }
 
     async def begin(self, wave: Sequence[NodeSight], *, short: int) -> None:
-        """A node that is down, or that runs the release already, has nothing to hand over."""
+        """Starts a wave. A node that is down, or already runs the release, skips the handover."""
         now_ms = self._clock.unix_ms()
         for node in wave:
             passage = Passage(
@@ -109,7 +109,7 @@ class Ferry:
             await self._note(passage)
 
     async def finish(self, passages: Sequence[Passage]) -> None:
-        """Returns once each of them is done or has failed, or its node was removed."""
+        """Waits until each node is done, has failed or was removed."""
         self._waiting, self._wave = {}, {one.node for one in passages}
         while passages:
             sight = await self._parts.cluster.sight()
@@ -139,7 +139,7 @@ class Ferry:
         return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
 
     async def _advance(self, passage: Passage, sight: Sight) -> tuple[Passage, str]:
-        """Returns the passage as it is now, and what it waits for where it has stayed in its stage."""
+        """Returns the updated node upgrade, and what it waits for if its stage did not change."""
         node, now = sight.nodes[passage.node], self._clock.monotonic()
         waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
         installation = await self._look(node)
@@ -160,7 +160,7 @@ class Ferry:
     async def _switch(
         self, passage: Passage, sight: Sight, installation: Installation | None, waiting: _Waiting
     ) -> tuple[str, bool]:
-        """Returns why the node does not run the release, and whether that will last."""
+        """Returns why the node does not run the release, and whether that is permanent."""
         node = sight.nodes[passage.node]
         chosen = node.release if installation is None else str(installation.active)
         if chosen == self.release == node.release and (installation is None or installation.running):
@@ -181,7 +181,7 @@ class Ferry:
         return f"{node.name} does not run {self.release} yet", False
 
     async def _count_try(self, passage: Passage, waiting: _Waiting) -> tuple[str, bool]:
-        """Returns as `_switch` does. The order waits for the next look, for a node may fail while this is written."""
+        """Returns as `_switch` does. The request waits for the next poll, since a node may fail during this write."""
         if passage.tries >= HOOK_TRIES_MAX:
             return f"{passage.tries} runners have ended before it was switched; does the hook stop its caller?", True
         await self._note(replace(passage, tries=passage.tries + 1))
@@ -200,7 +200,7 @@ class Ferry:
     async def _go_on(self, passage: Passage, sight: Sight) -> Passage:
         node = sight.nodes[passage.node]
         if passage.stage is Stage.SWITCHING:
-            # Under load a follower is always behind the marks of the same look, so the next look gets those of this.
+            # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
             self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(since=self._clock.monotonic(), marks=sight.commits())
             return await self._enter(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
@@ -213,7 +213,7 @@ class Ferry:
             waiting.least_left, waiting.since = left, self._clock.monotonic()
 
     async def _look(self, node: NodeSight) -> Installation | None:
-        """A supervisor that is silent is like none: the daemon itself still tells what it runs."""
+        """Treats an unreachable supervisor as absent: the daemon itself still reports its release."""
         with suppress(DwError):
             return await self._switcher.look(node.row)
         return None
@@ -237,7 +237,7 @@ class Ferry:
 
 
 def _fault(passage: Passage, installation: Installation | None) -> str:
-    """Returns why the node will not arrive, by what its supervisor has seen since this passage switched it."""
+    """Returns why the node cannot complete, based on what its supervisor has seen since this switch."""
     if installation is None or passage.switched_unix_ms in {None, installation.switched_unix_ms}:
         return ""
     if str(installation.active) != passage.release:

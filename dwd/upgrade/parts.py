@@ -1,4 +1,4 @@
-"""What the jobs of an upgrade work with on a node."""
+"""Holds the dependencies of the upgrade jobs on one node."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class UpgradeParts:
     book: UpgradeBook
     cluster: Cluster
     method: Method
-    """How nodes change their binary where an order does not say."""
+    """How nodes change their binary if the upgrade's spec names no method."""
     switcher: Callable[[Method], Switcher]
     """Raises InvalidArgument for a method that this node is not set up for."""
 
@@ -40,7 +40,7 @@ class UpgradeParts:
         return None if row is None or row.over else row
 
     async def last_release(self, series: str, method: Method) -> str:
-        """Returns what nodes that were switched by hand go back to: the latest installed, or else recorded, release."""
+        """Returns the rollback target for nodes switched by hand: the latest installed, or else recorded, release."""
         known = [Release.parse(f"{series}.0")]
         if (last := await self.book.newest()) is not None:
             known.append(Release.parse(last.source if last.going_back else last.order.target))

@@ -1,4 +1,4 @@
-"""What an upgrade needs of the cluster. Its plan is the same with slots, a hook or a platform."""
+"""Defines what an upgrade needs from the cluster. The plan is the same with slots, a hook or a platform."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Cluster(Protocol):
 
 
 class WayBack(Protocol):
-    """Undoes finalising."""
+    """Reverts the finalization of an upgrade."""
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         """Returns what lowering the active version would do. Raises SafetyRefused where it cannot be done."""

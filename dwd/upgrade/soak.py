@@ -1,4 +1,4 @@
-"""Watches the canary for as long as the order says. `dwd.upgrade.core.canary` says what fails it."""
+"""Watches the canary for the requested soak time. `dwd.upgrade.core.canary` defines when it fails."""
 
 from __future__ import annotations
 

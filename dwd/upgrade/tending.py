@@ -1,4 +1,4 @@
-"""Does what an upgrade still needs once its job is over: finalising by the clock, and the last switch of a rollback."""
+"""Finishes an upgrade after its job has ended: finalizes it on a timer, and switches the last node of a rollback."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.upgrade.parts import UpgradeParts
 
 START_SECONDS = 180.0
 TRIES_MAX = 3
-"""A hook may end the daemon that calls it, and switch nothing. So each try is counted in control beforehand."""
+"""A hook may kill the calling daemon without switching anything, so the control group counts each try beforehand."""
 
 _log = structlog.get_logger("dwd.upgrade")
 
@@ -32,7 +32,7 @@ class Copy(RecordCopy, Protocol):
 
 
 class Tending:
-    """Worker "upgrade.tend", on every node. It asks nobody unless this node's copy of control shows work."""
+    """Worker "upgrade.tend", on every node. It makes no calls unless the local control replica shows work."""
 
     name = "upgrade.tend"
     idle_seconds = 5.0
@@ -63,7 +63,7 @@ class Tending:
         return straggler if straggler and row and straggler.node == row.name and not straggler.ordered else None
 
     async def _finalize(self, upgrade: Upgrade) -> None:
-        """It is tried until its plan is accepted. If that job fails or is cancelled, an operator decides."""
+        """Tries to start the finalize job until its plan is accepted. If it fails or is cancelled, operators decide."""
         by, deadline = f"{upgrade.by} (auto-finalize)", self._parts.clock.monotonic() + START_SECONDS
         try:
             job, _ = await self._jobs().start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
@@ -76,11 +76,11 @@ class Tending:
         )
 
     async def _go_back(self, upgrade: Upgrade, straggler: Straggler) -> None:
-        """The switch comes before its record, so a crash repeats it and never leaves it out.
+        """Switches this node back before recording it, so a crash repeats the switch and never skips it.
 
-        The daemon may be stopped before it writes the record. When an operator later activates this release again,
-        the supervisor tells of a newer switch, and the old order is only struck off. A hook tells nothing of the
-        kind, so it is called TRIES_MAX times at most.
+        The daemon may be stopped before it writes the record. If an operator later activates this release again, the
+        supervisor reports a newer switch, and the old request is just cleared. A hook reports no switches, so it is
+        called at most TRIES_MAX times.
         """
         switcher, row = (
             self._parts.switcher(upgrade.order.method),

@@ -1,1 +1,1 @@
-"""Channels: where alerts and reports are sent to, and how each vendor wants them."""
+"""Stores notification channels, and sends alerts and reports through them in each vendor's format."""

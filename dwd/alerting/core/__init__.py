@@ -1,1 +1,1 @@
-"""Values and decisions of alerting. Nothing here does I/O."""
+"""Defines alert rules, conditions and label matchers, without I/O."""

@@ -1,4 +1,4 @@
-"""What the evaluation of one rule found."""
+"""Defines the result of evaluating one rule."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ class Judgement:
 
     @property
     def instances(self) -> tuple[Instance, ...]:
-        """The things of which the condition holds now."""
+        """The instances for which the condition is true now."""
         return self.findings.instances
 
     @property
     def unjudged(self) -> str:
-        """Says why some things could not be judged. It is empty where all were."""
+        """Why some instances could not be evaluated, or an empty string if all were."""
         return "; ".join(dict.fromkeys(doubt.reason for doubt in self.findings.doubts))
 
     def verdict(self, labels: Labels) -> Verdict:

@@ -1,1 +1,1 @@
-"""The engine of alerts: it keeps their states in control, and sees that people are told."""
+"""Stores the state of alerts in the control group, and delivers their notifications."""

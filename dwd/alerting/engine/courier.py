@@ -1,8 +1,8 @@
-"""Delivers the outbox, from the leader of control.
+"""Delivers the notifications in the outbox. It runs on the leader of the control group.
 
-Each channel has one attempt under way at most, on a task of its own. So a channel that hangs holds up no other one.
+Each channel has at most one attempt in progress, in its own task. So a channel that hangs blocks no other.
 
-Hazard: a leader may die after a vendor took a message, and before that is written down. Its successor then sends the
+Hazard: a leader may die after a vendor accepted a message, but before that is recorded. Its successor then sends the
 message again, with the same dedup key and the same delivery id.
 """
 
@@ -25,7 +25,7 @@ from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 30.0
 UNWRITTEN_SECONDS = 5.0
-"""A channel rests at least so long after an attempt whose outcome control did not take."""
+"""A channel's minimum back-off after an attempt whose outcome could not be written to the control group."""
 
 _log = structlog.get_logger("dwd.alerting")
 
@@ -47,7 +47,7 @@ class Courier:
         self.on_done: Callable[[], None] = lambda: None
 
     async def work(self) -> Progress:
-        """Starts the attempts that are due. Raises what kept an earlier one from reading or writing control."""
+        """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""
         trouble, self._trouble, self.idle_seconds = self._trouble, None, IDLE_SECONDS
         if (tenure := self._tenure()) is None:
             return Progress.IDLE
@@ -74,7 +74,7 @@ class Courier:
         self.on_done()
 
     async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
-        """Asks the quorum first: a node that only believes that it leads sends nothing."""
+        """Confirms leadership with the quorum first, so that a deposed leader sends nothing."""
         ledger = await self._store.read()
         delivery, wait_ms = outbox.next_of_each_channel(ledger, tenure.steady_ms()).get(channel, (None, 0))
         if delivery is None or wait_ms or not tenure.holds(ledger.head):

@@ -1,4 +1,4 @@
-"""Where the rest of the daemon meets the engine: it looks at alerts, changes them, and hands in reports."""
+"""Lets the rest of the daemon read alerts, change them, and submit reports for delivery."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look:
-    """The alerts at one moment. `stale`: no leader of control answered, so this is the node's own copy."""
+    """The alerts at one moment. If `stale`, the control group's leader did not answer, and they were read locally."""
 
     ledger: Ledger
     scene: Scene
     unix_ms: int
     stale: bool
     alerts: tuple[Alert, ...]
-    """The open ones, the worst first. A lost quorum is among them, though it is in no ledger."""
+    """The open alerts, most severe first. They include a quorum loss, which is not in the stored state."""
     muting: Muting
 
     def incident_of(self, alert: Alert) -> Incident | None:
@@ -52,7 +52,7 @@ class Look:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertDesk:
-    """One a node. Its calls raise what `LedgerStore` raises."""
+    """Each node has one. Its calls raise whatever `EngineStore` raises."""
 
     store: LedgerStore
     scene: Callable[[], Scene]
@@ -62,7 +62,7 @@ class AlertDesk:
     lookout: Lookout
 
     async def look(self, *, nearby: bool = False) -> Look:
-        """Needs no quorum: alerts are wanted most while the cluster is broken. With `nearby` it waits for none."""
+        """Returns the alerts even without a quorum, when they matter most. With `nearby` it does not wait for one."""
         if self.quorum.is_led():
             with suppress(Unavailable, DeadlineExceeded, Busy):
                 return self.look_at(await self.store.read(nearby=nearby))

@@ -1,9 +1,9 @@
-"""Watches on every node for the loss of control's quorum, and then sends that alert without the outbox.
+"""Detects on every node that the control group has lost its quorum, and sends that alert without the outbox.
 
-The nodes stand in one order, voters first. The first one that answers speaks for all. The other voters tell only the
-channels that merge messages by their dedup key, in case the speaker cannot reach them.
+The nodes have a fixed order, voters first. The first reachable one is the speaker, which notifies every channel. The
+other voters notify only channels that merge messages by dedup key, in case the speaker cannot reach them.
 
-A leader that cannot write to control sends the same alert. No other node knows of that, so it tells every channel.
+A leader that cannot write to the group sends the same alert to every channel, because no other node knows of it.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 START_SECONDS = 60.0
-"""A node that has just started waits so long for the others."""
+"""How long a node that has just started waits for the others."""
 STILL_SECONDS = 10.0
-"""A node that has not looked for so long has stood still. It cannot say that there was no leader meanwhile."""
+"""A node that has not checked for this long was stalled, and cannot know whether there was a leader meanwhile."""
 SPEAKER_SECONDS = 30.0
-"""So often a node looks whether it has become the speaker."""
+"""How often a node checks whether it has become the speaker."""
 
 _log = structlog.get_logger("dwd.alerting")
 
 
 class Quorum(Protocol):
-    """How control looks from this node."""
+    """This node's view of the control group."""
 
     @property
     def node(self) -> str:
@@ -50,18 +50,18 @@ class Quorum(Protocol):
         ...
 
     def is_led(self) -> bool:
-        """Returns whether a leader is heard."""
+        """Returns whether this node hears from a leader."""
         ...
 
     def votes(self) -> bool: ...
 
     async def is_speaker(self) -> bool:
-        """Returns whether no node that stands before this one answers."""
+        """Returns whether all nodes before this one in the order are unreachable."""
         ...
 
 
 class Memo(Protocol):
-    """Keeps an outage over a restart. Both calls raise DwError."""
+    """Persists an outage across a restart. Both calls raise DwError."""
 
     async def load(self) -> Outage | None: ...
 
@@ -76,7 +76,7 @@ class _Sending:
     asked: float = float("-inf")
     attempts: dict[str, int] = field(default_factory=dict)
     due: dict[str, float] = field(default_factory=dict)
-    """Infinite once a channel has the trigger."""
+    """When each channel's next attempt is due. It is infinite once the trigger is delivered."""
     delivered: dict[str, float] = field(default_factory=dict)
 
 
@@ -132,7 +132,7 @@ class Lookout:
             return
         now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         rule = in_force(scene.rules, ledger.tunings).get(QUORUM_RULE)
-        # Until the ledger was written, control may be too old for the outbox, and the incident would not end.
+        # Until the state was written, control may be too old for the outbox, and the incident would not end.
         if rule is None or not ledger.head.steady_ms:
             return
         waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
@@ -169,7 +169,7 @@ class Lookout:
         return [one.name for one in waiting if sending.speaker or (one.kind.keeps_incidents and self._quorum.votes())]
 
     async def _trigger(self, known: Outage, scene: Scene, channel: str) -> None:
-        """A failure is tried again for as long as the outage lasts: there is no outbox to give up into."""
+        """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
         message = outage.message(known, scene, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):

@@ -1,4 +1,4 @@
-"""What the lookout needs of a real node: how control looks from here, and a file."""
+"""Implements the ports of `QuorumLossNotifier`: this node's view of the control group, and the outage file."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class ControlQuorum:
 
 
 class MemoFile:
-    """Implements `Memo`. The file exists only while a resolution is owed."""
+    """Implements `OutageStore`. The file exists only while a resolution remains to be sent."""
 
     def __init__(self, files: Files, path: Path) -> None:
         self._files, self._path = files, path

@@ -1,12 +1,12 @@
-"""Keeps the ledger in the records of control, and changes it one transaction at a time.
+"""Stores the engine's state as records in the control group, and changes it one transaction at a time.
 
     alerts/head              every change rewrites it, and names the revision that it expects
     alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, tunings, and the keys of reports
     alerts/message/NUMBER    what deliveries say; it goes with the last of them
     alerts/history/NUMBER    the latest resolved alerts
 
-Invariant: the revision of the head names one state of everything else. It is read first, so a ledger that was read
-while it changed carries a revision that is over, and no change can be built on it.
+Invariant: the revision of the head names one state of everything else. It is read first, so a state that was read
+while it changed carries a stale revision, and no change can be built on it.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ SILENCES = f"{OPEN}silences/"
 
 
 class LedgerStore:
-    """One a node. Every call raises what proposing or asking raises. `unix_ms` is the time that the cluster trusts."""
+    """Each node has one. Raises whatever proposals and queries raise. `unix_ms` is the time that the cluster trusts."""
 
     def __init__(self, control: Control, clock: Clock, unix_ms: Callable[[], int]) -> None:
         self._control, self._clock, self._unix_ms = control, clock, unix_ms

@@ -1,1 +1,1 @@
-"""The one table of rules. The built-in evaluation, the rules for Prometheus and docs/alerts.md come from it."""
+"""Defines the alert rules. The built-in evaluation, the Prometheus rules and docs/alerts.md all come from here."""

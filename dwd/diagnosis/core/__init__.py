@@ -1,1 +1,1 @@
-"""What is known of a set-up, and the judgements on it. Facts go in and findings come out."""
+"""Turns facts about a deployment into findings, without I/O."""

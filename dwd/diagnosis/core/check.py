@@ -1,4 +1,4 @@
-"""What a check is, and what it finds."""
+"""Defines a check of `dwctl doctor`, and its findings."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """`evidence` says what was seen, with its figures. `command` helps; a remark may follow it after " # "."""
+    """`evidence` says what was seen, with figures. `command` is a suggestion; a remark may follow it after " # "."""
 
     severity: Severity
     subject: str

@@ -1,6 +1,6 @@
-"""The worker that keeps continuous policies shipping. It works on the leader of control.
+"""Runs the worker that ships the changes of continuous policies, on the leader of the control group.
 
-Each policy has a task of its own, so a slow target holds up no other.
+Each policy has its own task, so a slow target blocks no other.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ UNSCHEDULED_MS = DAY_MS
 
 @dataclass(slots=True)
 class _Lane:
-    """What the archiver has under way for one policy."""
+    """The archiver's work in progress for one policy."""
 
     shipper: Shipper | None = None
     task: asyncio.Task[None] | None = None

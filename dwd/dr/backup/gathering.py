@@ -1,6 +1,6 @@
-"""Gathers the state at a cut into a tree: a scan or the last backup, and then the changes up to the cut.
+"""Builds the tree of a backup from a scan or the last backup, then applies the changes up to the cut.
 
-The scan is not one instant. But whatever changed while it ran stands in the history, which is applied over it.
+The scan is not atomic. Every change made during the scan is in the changelog, which is applied on top of it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ NEVER = Stamp(0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cursor:
-    """How far a run is. `tree` holds all that the other fields call done."""
+    """The progress of a run. `tree` contains all the work that the other fields mark as done."""
 
     source: Source
     hold: str
@@ -45,7 +45,7 @@ class Cursor:
     previous: str = ""
     """The path of the manifest that the run builds on; empty for a base."""
     archive: int = 0
-    """The archive that goes on through this backup, if one does."""
+    """The archive that continues through this backup, if any."""
     bases: int = 0
     tree: str = ""
     scanned: VersionName | None = None
@@ -59,7 +59,7 @@ class Cursor:
 
 
 class Gathering:
-    """One attempt of a runner, from a cursor on."""
+    """One runner's attempt to build the tree, starting from a cursor."""
 
     def __init__(self, parts: DrParts, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
         self._parts, self._job, self._writer, self._pace, self._cursor = parts, job, writer, pace, cursor
@@ -72,7 +72,7 @@ class Gathering:
         self._due = parts.deadline(CHECKPOINT_SECONDS)
 
     async def gather(self) -> tuple[Cursor, bytes]:
-        """Returns the cursor of the finished tree, and control at its cut. Raises Conflict HISTORY_LOST."""
+        """Returns the finished tree's cursor and the control state at its cut. Raises Conflict HISTORY_LOST."""
         await self._outlook.look()
         if not self._cursor.cut:
             for bucket in () if self._cursor.previous else self._outlook.control.buckets:
@@ -87,7 +87,7 @@ class Gathering:
         return self._cursor, control
 
     async def repack(self) -> Cursor:
-        """Takes the finished tree out of packs that are mostly dead, and returns the cursor."""
+        """Moves the finished tree's blobs out of mostly unused packs, and returns the cursor."""
         self._draft = self._writer.draft(await repacked(self._writer, self._cursor.tree, self._pace.spend))
         await self._checkpoint()
         return self._cursor
@@ -119,7 +119,7 @@ class Gathering:
         self._cursor = replace(self._cursor, cut=cut, control=control)
 
     async def _catch_up(self, stream: int, buckets: set[str]) -> None:
-        """Takes from the archive what the archiver has trimmed, and the rest from the shards."""
+        """Reads the changes that the archiver has trimmed from the archive, and the rest from the shards."""
         await self._replay_archive(stream)
         while self._reached < self._cursor.cut:
             try:
@@ -143,7 +143,7 @@ class Gathering:
         await self._advance(replace(self._cursor, reached=reached), len(images))
 
     async def _replay_archive(self, stream: int) -> bool:
-        """Returns whether that has brought the run any further."""
+        """Replays archived changes, and returns whether the run advanced."""
         repository, before, cut = self._writer.repository, self._reached, self._cursor.cut
         previous = (await read_link(repository, self._cursor.previous))[0] if self._cursor.previous else None
         if isinstance(previous, Manifest):
@@ -163,7 +163,7 @@ class Gathering:
             await self._checkpoint()
 
     async def _checkpoint(self) -> None:
-        """Changes touch pages all over the tree, which each checkpoint writes anew. So they get fewer than a scan."""
+        """Saves progress, less often for changes than for a scan: changes force page rewrites all over the tree."""
         tree = await self._draft.save()
         self._cursor = replace(self._cursor, tree=tree, added_bytes=self._added_before + self._writer.written_bytes)
         await self._job.report(cursor=to_json(self._cursor), flush=True)

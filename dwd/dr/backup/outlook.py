@@ -1,4 +1,4 @@
-"""Follows control for one scope, and remembers deleted buckets for as long as their changes need their keys."""
+"""Watches the control state of one scope, and remembers deleted buckets while their changes need their keys."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ _SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Pa
 
 
 class Outlook:
-    """`control` is that of the last look, with the buckets of all looks since `forget_deleted`.
+    """`control` is the state at the last `look`, plus every bucket seen since `forget_deleted`.
 
-    A look before a cut and one after it thus name every bucket that has versions at the cut.
+    One `look` before a cut and one after it therefore find every bucket that has versions at the cut.
     """
 
     def __init__(self, parts: DrParts, scope: Scope, *, archiving: bool = False) -> None:
@@ -40,7 +40,7 @@ class Outlook:
         self._deleted = 0
 
     async def look(self) -> None:
-        """Takes in every change of control that was acknowledged before the call."""
+        """Reads every change to the control group that was acknowledged before the call."""
         meta = self._parts.meta
         await meta.refresh_view(deadline=self._parts.deadline())
         revision = meta.view.revision(_SAVED)
@@ -64,22 +64,22 @@ class Outlook:
         self.revision = revision
 
     def forget_deleted(self) -> None:
-        """Keeps only the buckets of the last look."""
+        """Keeps only the buckets that the last `look` found."""
         self.control = self._latest
         if self._deleted:
             known = ((one, self._rows.get(one.name, {}).get(one.created)) for one in self._latest.buckets)
             self._rows, self._deleted = {one.name: {one.created: row} for one, row in known if row}, 0
 
     def named_key(self, name: str) -> NamedKeyRow | None:
-        """Returns a key as enabled. Objects under a disabled key are backed up too, and control says its standing."""
+        """Returns a key as enabled, so that its objects are backed up. The control state records its real status."""
         row = self._parts.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
 
     def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
-        """Takes the cluster's wrapping off the data key and the inline bytes.
+        """Removes the cluster's encryption from the data key and the inline bytes.
 
-        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so
-        that a run takes a new base. While archiving, that counts as damage: a gap would cost all other buckets too.
+        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so that
+        a run takes a new base. While archiving, that counts as damage: a gap would affect all other buckets.
         """
         kept = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
         for row in chain(kept, self._rows.get(image.bucket, {}).values()):

@@ -1,4 +1,4 @@
-"""Says how well each policy protects its scope. It asks control and the shards, and never a target."""
+"""Reports how well each policy protects its scope. It queries the control group and the shards, never a target."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
 
 
 class Watch:
-    """The worker that feeds the gauges and dates unsaved changes of control, on the leader of control."""
+    """A worker on the control group's leader. It updates the gauges, and timestamps unsaved control changes."""
 
     name = "backup.watch"
     idle_seconds = 10.0

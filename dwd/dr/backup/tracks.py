@@ -1,4 +1,4 @@
-"""Keeps where each policy stands: its newest backup, and the hold that has the changes since."""
+"""Stores each policy's cursor: its newest backup, and the hold that retains the changelog since that backup."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ _log = structlog.get_logger("dwd.dr")
 TRACK_KIND = "backup.track"
 RUN_KIND = "backup.run"
 ANY_MAP = -1
-"""Stands for the epoch in a source that outlives splits and merges. Its archive is one stream for all shards."""
+"""Replaces the epoch in a source that survives splits and merges. Its archive is one stream for all shards."""
 ALL_SHARDS = 0
 """The number of that stream. In an archive of release 1.1, each shard has a stream under its own number."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """What is backed up where to. A hold serves only as long as this stays the same."""
+    """The scope and destination of a backup. A hold is valid only while these stay the same."""
 
     repo: str = ""
     scope: Scope = field(default_factory=Scope)
     shard_map_epoch: int = 0
     recoveries: int | None = None
-    """So many recoveries of a lost quorum raise no alarm any more. Release 1.1 does not say."""
+    """The number of quorum recoveries that no longer raise an alarm. Release 1.1 does not record it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +47,7 @@ class Loss:
     names: str
     versions: int = 0
     found_by: JobId | None = field(default=None, compare=False)
-    """The first run that lacked just these."""
+    """The first run that lacked exactly these versions."""
 
 
 def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
@@ -60,40 +60,40 @@ def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Track:
-    """Exists from before a policy's first hold until its last one is released."""
+    """The progress of one policy. It exists from before the first hold until the last one is released."""
 
     source: Source = field(default_factory=Source)
     hold: str = ""
     hold_bytes: int = 0
-    """The bound of the policy that all shards were last given."""
+    """The policy's size limit, as last sent to all shards."""
     last: Run | None = None
     archive: int = 0
     """The folder that the archiver ships to; only the archiver trims the hold then. 0 while it does not ship."""
     trouble: str = ""
-    """Why the archiver's last turn failed."""
+    """Why the archiver's last attempt failed."""
     archiver_blocked: bool = False
-    """That trouble is a target which is full or not mounted."""
+    """Whether it failed because the target is full or not mounted."""
     blocked: str = ""
-    """Why the target kept a run from going on. It stays until a run succeeds."""
+    """Why the target blocked a run. It is cleared when a run succeeds."""
     pruned_for: JobId | None = None
     """The last run that has asked for a prune."""
     wanted: int = 0
     """The archiver ships up to this stamp even if nothing has changed."""
     loss: Loss | None = None
-    """While there is one, every run is a base, which tries those bytes again."""
+    """While this is set, every run is a base backup, which retries the missing bytes."""
     control: bytes = b""
-    """The `control_digest` of the newest control in the repository. Release 1.1 does not say."""
+    """The `control_digest` of the newest control state in the repository. Release 1.1 does not record it."""
     control_changed_unix_ms: int = 0
-    """When control was first seen to differ from that."""
+    """When the control state was first seen to differ from that digest."""
 
 
 def control_digest(saved: bytes) -> bytes:
-    """Takes the JSON of a `SavedControl`."""
+    """Returns the digest of a `SavedControl`, given as JSON."""
     return hashlib.sha256(saved).digest()
 
 
 def tracks(parts: DrParts) -> Records[Track]:
-    """Returns the tracks, by the names of their policies."""
+    """Returns the cursors, keyed by policy name."""
     return parts.records(TRACK_KIND, Track)
 
 
@@ -110,7 +110,7 @@ def _recoveries(parts: DrParts) -> list[Stamp]:
 
 
 def is_recovered_since_base(parts: DrParts, track: Track) -> bool:
-    """Returns whether a lost quorum was recovered since the base. One of release 1.1 whose job is forgotten is old."""
+    """Returns whether a quorum was recovered since the base. A base of release 1.1 whose job is gone counts as old."""
     if track.last is None:
         return False
     if track.source.recoveries is not None:
@@ -126,7 +126,7 @@ def is_current(parts: DrParts, policy: Policy, source: Source) -> bool:
 
 
 def is_outdated(parts: DrParts, source: Source) -> bool:
-    """Returns whether the next split would end the source, though not that of a new base."""
+    """Returns whether the next split would invalidate this source, but not the source of a new base."""
     return source.shard_map_epoch != ANY_MAP and parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
 
 
@@ -140,7 +140,7 @@ def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[G
 
 
 async def hold_of(parts: DrParts, track: Track) -> tuple[Hold, dict[GroupId, HoldRow]]:
-    """Returns the track's hold in the shards that there are now, and its rows."""
+    """Returns the cursor's hold in the current shards, and its rows."""
 
     async def look() -> tuple[Hold, dict[GroupId, HoldRow]]:
         hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
@@ -156,12 +156,12 @@ def shards_of(parts: DrParts, scope: Scope) -> tuple[GroupId, ...]:
 
 
 def live_runs(parts: DrParts, policy: str) -> list[JobId]:
-    """Returns the runs of a policy that are not over, oldest first, as this node's copy of control has them."""
+    """Returns a policy's unfinished runs, oldest first, from the local replica of the control group."""
     return [row.job for row in runs_of(parts.meta.view.live_jobs(), policy)]
 
 
 def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
-    """Returns those of the jobs that back a policy up."""
+    """Returns the jobs that are backup runs of the policy."""
     return [row for row in jobs if row.kind == RUN_KIND and JobArgument(name="policy", value=policy) in row.arguments]
 
 
@@ -177,5 +177,5 @@ async def end_archive(parts: DrParts, policy: str, archive: int, since: Stamp, r
 
 
 async def amend(parts: DrParts, policy: str, archive: int, change: Callable[[Track], Track]) -> None:
-    """Changes a track, unless the policy has left that archive."""
+    """Updates a policy's cursor, unless the policy no longer uses that archive."""
     await tracks(parts).update(policy, lambda old: change(old) if old and old.archive == archive else old or Track())

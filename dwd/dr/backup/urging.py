@@ -1,4 +1,4 @@
-"""Has the archiver vouch for a stamp now. By itself it says only every few minutes that nothing has changed."""
+"""Forces the archiver to flush up to a stamp now. When nothing changes, it flushes only every few minutes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOOK_SECONDS = 0.1
 
 
 async def urge(parts: DrParts, policy: str, track: Track, stamp: Stamp) -> Stamp:
-    """Waits a while for the track's archive to reach a stamp, and returns how far it goes."""
+    """Waits a limited time for the policy's archive to reach a stamp, and returns the stamp that it reached."""
     deadline = parts.deadline(WAIT_SECONDS)
     await amend(parts, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
     while True:
@@ -29,7 +29,7 @@ async def urge(parts: DrParts, policy: str, track: Track, stamp: Stamp) -> Stamp
 
 
 async def urge_all(parts: DrParts, repo: str, stamp: Stamp) -> None:
-    """Urges every archive that this cluster keeps in a repository, unless the stamp lies in the future."""
+    """Flushes every archive that this cluster keeps in a repository, unless the stamp is in the future."""
 
     async def urge_one(policy: str) -> None:
         kept = await tracks(parts).find(policy)

@@ -1,1 +1,1 @@
-"""What control knows of backups: repositories, policies, runs, gaps and verdicts."""
+"""Stores backup records in the control group: repositories, policies, runs, gaps and verification results."""

@@ -1,6 +1,6 @@
-"""The records of backups, and where control keeps each kind of them.
+"""Defines the backup records, and where the control group stores each kind.
 
-The repository itself says what can be restored. These records say what the cluster wrote there, so that a loss shows.
+The repository itself says what can be restored. These records say what the cluster wrote, which reveals a loss.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """What the last verification at a depth found. Each of `findings` names one thing that is wrong."""
+    """The result of the last verification at one depth. Each of `findings` names one problem."""
 
     outcome: Outcome
     job: JobId

@@ -1,13 +1,13 @@
-"""Keeps whoever takes things out of a repository apart from those who write to it or read it.
+"""Locks a repository: readers and writers share the lock, and whoever deletes files holds it exclusively.
 
-A job calls `enter` before it opens the repository, in every step. Its claim lasts until the job is over, through pauses
-and changes of runner, unless it calls `leave`. The archiver wraps each shipment in `visit`. A prune calls `close` and
-later `reopen`.
+A job calls `enter` in every step, before it opens the repository. Its shared claim lasts until the job ends or calls
+`leave`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune takes the
+exclusive lock with `close`, and releases it with `reopen`.
 
 Invariants:
-* the gate closes only while no other job and no visitor has a claim, and nobody gains one while it is closed;
-* `generation` rises whenever it closes. What was read of the index under another generation must be read again;
-* a visitor calls `announce` before it writes a segment that names packs. Prunes spare those even if its claim lapses.
+* the exclusive lock is granted only while no other job or lease has a claim, and blocks new claims;
+* `generation` rises with each exclusive lock. Index data read under another generation must be read again;
+* a lease holder calls `announce` before it writes a segment that names packs. Prunes keep those even after the lease.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ PENDING_MAX = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Withdrawal:
-    """The numbers of the backups that go, of those that lose their archive, and packs that may be deleted any time."""
+    """The numbers of backups to remove and of those that lose their archive, and packs that may be deleted any time."""
 
     remove: tuple[int, ...] = ()
     end: tuple[int, ...] = ()
@@ -55,24 +55,24 @@ class PendingSegment:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gate:
-    """The claims on a repository. Those of jobs that are over count for nothing. `visitors` lapse at a Unix ms."""
+    """The claims on a repository. Those of ended jobs are ignored. `visitors` are leases that expire at a Unix ms."""
 
     generation: int = 0
     jobs: tuple[JobId, ...] = ()
     visitors: Mapping[str, int] = field(default_factory=dict)
     closed_by: JobId | None = None
     shipped: Mapping[str, int] = field(default_factory=dict)
-    """The stamps up to which the newest archives were written, by their folders. So the loss of an end shows."""
+    """The last stamp written to each of the newest archives, by folder. It reveals a truncated archive."""
     waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
-    """The runs that have left for a prune, each with the tree and the control that it goes on from."""
+    """The runs that released their claim for a prune, each with the tree and control state that it resumes from."""
     owed: Withdrawal | None = None
-    """What a prune has decided on, and could not write for lack of room."""
+    """The withdrawal that a prune decided on, but could not write for lack of space."""
     pending: tuple[PendingSegment, ...] = ()
 
 
 @dataclass(slots=True)
 class Visit:
-    """What the visitor adds to `shipped` is recorded when it leaves."""
+    """A temporary shared claim. What its holder adds to `shipped` is recorded on release."""
 
     generation: int
     visitor: str
@@ -81,18 +81,18 @@ class Visit:
 
 
 def gates(parts: DrParts) -> Records[Gate]:
-    """Returns the gates, by the names of their repositories."""
+    """Returns the locks, keyed by repository name."""
     return parts.records("backup.gate", Gate)
 
 
 async def claims(parts: DrParts, repo: str) -> Gate:
-    """Returns the claims that count now."""
+    """Returns the claims that are still valid."""
     kept = await gates(parts).find(repo)
     return _living(parts, kept.value, await _over(parts, kept.value)) if kept else Gate()
 
 
 def evicted_ends(parts: DrParts, repo: str) -> Records[ArchiveEnd]:
-    """Returns by policy the end of its newest archive, where the gate had no room for that."""
+    """Returns the end of each policy's newest archive, for those that did not fit into the lock's record."""
     return parts.records(f"backup.archive_end/{repo}", ArchiveEnd)
 
 
@@ -103,7 +103,7 @@ async def archive_stamps(parts: DrParts, repo: str) -> dict[str, int]:
 
 
 async def enter(parts: DrParts, repo: str, job: RunningJob) -> None:
-    """Claims a repository until the job is over. Raises Busy while the gate is closed, so the step is tried again."""
+    """Claims a repository until the job ends. Raises Busy during an exclusive lock, so the step is retried."""
 
     def entered(gate: Gate) -> Gate:
         _require_open(gate, repo)
@@ -126,10 +126,10 @@ async def leave(parts: DrParts, repo: str, job: RunningJob, files: tuple[str, ..
 
 @asynccontextmanager
 async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]:
-    """Claims a repository for one piece of work, and renews the claim meanwhile.
+    """Claims a repository for one piece of work, and renews the lease meanwhile.
 
-    Raises Busy while the gate is closed. Raises it at the end too, if the claim lapsed and the gate closed meanwhile.
-    The work must then be done again, so its source may be trimmed only after this block.
+    Raises Busy during an exclusive lock, and on exit if the lease expired and such a lock was taken meanwhile. The work
+    must then be repeated, so its source may be trimmed only after this block.
     """
 
     def came(gate: Gate) -> Gate:
@@ -165,7 +165,7 @@ async def visit(parts: DrParts, repo: str, visitor: str) -> AsyncIterator[Visit]
 
 
 async def announce(parts: DrParts, repo: str, stay: Visit, path: str, files: tuple[str, ...]) -> None:
-    """Has prunes spare the files of the visit's next segment. Raises Busy if the gate has closed since it began."""
+    """Protects the next segment's files from prunes. Raises Busy if an exclusive lock was taken during the lease."""
     new = PendingSegment(visitor=stay.visitor, path=path, files=files)
 
     def announced(gate: Gate) -> Gate:
@@ -183,7 +183,7 @@ async def forget_pending(parts: DrParts, repo: str, job: RunningJob, segments: C
 
 
 async def close(parts: DrParts, repo: str, job: RunningJob) -> None:
-    """Has the repository for this job alone, until `reopen` or the job's end. Raises Busy while other jobs use it."""
+    """Takes the exclusive lock until `reopen` or the job's end. Raises Busy while other jobs use the repository."""
 
     def barred(gate: Gate) -> Gate:
         if others := sorted({*gate.jobs, gate.closed_by or job.id} - {job.id}):
@@ -196,7 +196,7 @@ async def close(parts: DrParts, repo: str, job: RunningJob) -> None:
 
 
 async def reopen(parts: DrParts, repo: str, job: RunningJob) -> bool:
-    """Opens the gate if this job has closed it. Returns whether it had, so that nobody came in since `close`."""
+    """Releases the job's exclusive lock. Returns whether it was still held, so that nobody entered since `close`."""
     kept = await gates(parts).find(repo)
     if kept is None or kept.value.closed_by != job.id:
         return False
@@ -212,7 +212,7 @@ async def reopen(parts: DrParts, repo: str, job: RunningJob) -> bool:
 
 
 async def owe(parts: DrParts, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
-    """Records what the job that has closed the gate still has to write. Raises Busy if the gate was open meanwhile."""
+    """Records what the holder of the exclusive lock still has to write. Raises Busy if it has lost the lock."""
 
     def noted(gate: Gate) -> Gate:
         if gate.closed_by != job.id:
@@ -223,7 +223,7 @@ async def owe(parts: DrParts, repo: str, job: RunningJob, owed: Withdrawal | Non
 
 
 async def settled(parts: DrParts, repo: str, generation: int) -> None:
-    """Forgets what was owed in that generation."""
+    """Clears the deferred withdrawal of that generation."""
     await _change(parts, repo, lambda gate: replace(gate, owed=None) if gate.generation == generation else gate)
 
 
@@ -232,7 +232,7 @@ def _highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, in
 
 
 async def _evict(parts: DrParts, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
-    """Returns the stamps that leave the gate. That of a policy's newest archive gets a record: no manifest has it."""
+    """Returns the stamps to drop from the lock. That of a policy's newest archive gets a record: no manifest has it."""
     highest = _highest(known, added)
     newest = set({folder.split("/")[1]: folder for folder in highest}.values())
     ranked = sorted(highest.items(), key=lambda one: (one[0] in newest, one[1]))
@@ -250,7 +250,7 @@ async def _renew(parts: DrParts, repo: str, visitor: str) -> None:
 
     while True:
         await asyncio.sleep(RENEW_SECONDS)
-        with suppress(DwError):  # the visit's end shows whether the claim was lost
+        with suppress(DwError):  # releasing the lease shows whether the claim was lost
             if visitor not in (await _change(parts, repo, renewed)).visitors:
                 return
 
@@ -262,7 +262,7 @@ async def _change(parts: DrParts, repo: str, change: Callable[[Gate], Gate], *, 
 
 
 async def _over(parts: DrParts, gate: Gate) -> set[JobId]:
-    """Returns the gate's jobs that are over, and a prune that is paused. This node's copy may be too old for that."""
+    """Returns the lock's ended jobs and any paused prune. The local replica may be too stale to tell."""
     named = (*gate.jobs, *gate.waiting, *([gate.closed_by] if gate.closed_by else []))
     rows = {job: (await parts.meta.read(GetJob(job=job), deadline=parts.deadline())).job for job in named}
     paused = {job for job, row in rows.items() if row and row.state is JobState.PAUSED and job == gate.closed_by}

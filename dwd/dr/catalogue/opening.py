@@ -1,4 +1,4 @@
-"""Opens the repositories that the cluster knows, by name."""
+"""Looks up the cluster's repositories by name, and opens them."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The values that all parts of disaster recovery share."""
+"""Defines the values that backups, drills and runbooks share."""

@@ -1,4 +1,4 @@
-"""What a scenario is, and what it works with while it runs."""
+"""Defines the interface of a scenario, and the state of a running drill."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Outline:
 
 class Scenario(Protocol):
     async def outline(self, order: Order) -> Outline:
-        """Changes nothing, and raises where the drill cannot or must not run."""
+        """Plans the drill without changing anything. Raises if the drill cannot or must not run."""
         ...
 
     async def play(self, drill: Rehearsal, scratch: ScratchCluster) -> None:
@@ -42,21 +42,21 @@ class Scenario(Protocol):
 
 
 class Rehearsal:
-    """One run of a scenario. `report` grows as it goes."""
+    """One run of a scenario. Its methods add to `report`."""
 
     def __init__(self, parts: DrParts, job: RunningJob, order: Order, report: Report) -> None:
         self.parts, self.job, self.order, self.report = parts, job, order, report
         self._declared = parts.clock.monotonic()
 
     async def note(self, text: str, *, then: str = "") -> None:
-        """Adds what has happened to the time line, durably. `then` says what the job waits for next."""
+        """Adds an event to the timeline, durably. `then` says what the job waits for next."""
         event = Event(unix_ms=self.parts.clock.unix_ms(), text=one_line(text))
         self.report = replace(self.report, timeline=(*self.report.timeline, event))
         await Archive(self.parts).keep_draft(self.job, self.report)
         await self.job.report(blocker=then)
 
     def check(self, claim: str, holds: bool, evidence: str) -> None:
-        """Adds to the proof. The drill goes on even if the claim is false."""
+        """Records the result of a check. The drill continues even if the check failed."""
         made = Check(claim=claim, holds=holds, evidence=one_line(evidence))
         self.report = replace(self.report, proof=(*self.report.proof, made))
 
@@ -69,16 +69,16 @@ class Rehearsal:
         return round(self.parts.clock.monotonic() - self._declared, 3)
 
     def recovered(self, basis: str) -> None:
-        """Takes the RTO now, unless a check has failed: service is not verified then."""
+        """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
         if all(one.holds for one in self.report.proof):
             self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
 
     def stalled(self, seconds: float, basis: str) -> None:
-        """Takes the RTO at a client, which has the same objective as the RTO."""
+        """Records the RTO that a client observed. It has the same objective as the overall RTO."""
         self.report = replace(self.report, client_rto=replace(self.report.rto, seconds=seconds, basis=basis))
 
     def lost(self, span_ms: int, basis: str) -> None:
-        """Takes the RPO."""
+        """Records the RPO."""
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
 
     async def until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:

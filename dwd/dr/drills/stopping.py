@@ -1,4 +1,4 @@
-"""Stops drills, and clears away what dead runners have left."""
+"""Stops drills, and cleans up after runners that died."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ POLL_SECONDS = 0.1
 
 
 async def live_drills(parts: DrParts) -> tuple[JobRow, ...]:
-    """Returns the drills that are not over, newest first."""
+    """Returns the unfinished drills, newest first."""
     return (await parts.jobs().page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
 
 
 async def stop(parts: DrParts, job: JobId | None) -> tuple[list[JobId], list[str]]:
-    """Cancels one drill or all, and undoes their injections from here. Raises NotFound.
+    """Cancels one drill or all, and undoes their injected faults from this node. Raises NotFound.
 
-    Returns the drills, and what is not undone yet after STOP_SECONDS. The janitor goes on with that.
+    Returns the drills, and the faults that remain after STOP_SECONDS. `Janitor` keeps trying to undo those.
     """
     deadline = parts.deadline(STOP_SECONDS)
     chosen = [row.job for row in await live_drills(parts) if job in {None, row.job}]

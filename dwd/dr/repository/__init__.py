@@ -1,1 +1,1 @@
-"""The repository that backups lie in. It needs no cluster. Begin with `repository`, `writer` and `reader`."""
+"""Reads and writes backup repositories. It needs no cluster. Start with `repository`, `writer` and `reader`."""

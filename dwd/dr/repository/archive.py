@@ -1,4 +1,4 @@
-"""Follows the archive from a manifest on."""
+"""Follows the archive's segments, starting from a manifest."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ FOR_EVER = Stamp((1 << 63) - 1)
 
 
 class Trail:
-    """Walks along one shard's segments by their names.
+    """Walks one shard's segments by their names.
 
-    Afterwards `covered` is the stamp up to which no change is lacking. `hole` names the segment that is lacking, if
-    the walk ended early although later segments exist.
+    Afterwards, `covered` is the stamp up to which no change is missing. If the walk ended early although later segments
+    exist, `hole` names the missing segment.
     """
 
     def __init__(self, repository: Repository, manifest: Manifest, start: ShardPosition) -> None:

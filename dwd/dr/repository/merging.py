@@ -1,4 +1,4 @@
-"""Lays changed rows over the pages of a tree. Writers and views both do that."""
+"""Merges changed rows into the pages of a tree, for both writers and views."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _KEY = itemgetter(0)
 
 
 async def merged(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
-    """Yields in batches what the changes leave of the rows, behind the sort key `after` and up to `last`."""
+    """Yields batches of rows with the changes applied, for the sort keys above `after` and up to `last`."""
     while batch := await changes.batch(after, last):
         yield await asyncio.to_thread(overlaid, _between(rows, after, batch[-1][0]), batch)
         after = batch[-1][0]

@@ -1,6 +1,6 @@
-"""Moves the blobs that a tree needs out of packs that are mostly dead to it.
+"""Moves a tree's blobs out of packs of which the tree uses little.
 
-Only the tree changes, because pages name blobs and no packs. An old pack is pruned with the last backup that names it.
+Only the tree changes, because pages name blobs, not packs. An old pack is pruned with the last backup that names it.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from dwd.dr.repository.core.values import Page, Tree
 from dwd.dr.repository.writer import Writer
 
 DEAD_BYTES_MIN = 256 * KIB
-"""A pack with less to gain is left as it is."""
+"""A pack with fewer unused bytes is not repacked."""
 MOVED_BYTES_MAX = 4 * GIB
-"""One run moves about so much at most, from the emptiest packs first."""
+"""The approximate limit on what one run moves. The emptiest packs come first."""
 
 
 async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:

@@ -1,1 +1,1 @@
-"""Brings what a repository holds back into a cluster, and proves it."""
+"""Restores data from a repository into a cluster, and verifies it."""

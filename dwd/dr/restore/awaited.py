@@ -1,7 +1,7 @@
-"""Finds the saved versions of one key that are still to be placed.
+"""Finds the saved versions of one key that are not restored yet.
 
-Invariant: whoever places only some versions of a key places their `leading` one first. So an older version never
-becomes the current one, wherever the restore ends.
+Invariant: a caller that restores only some versions of a key restores their `leading` version first. So an older
+version never becomes the current one, wherever the restore stops.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ async def chosen(source: Source, bucket: str, key: str) -> AsyncIterator[list[It
 
 
 async def awaited(source: Source, batches: AsyncIterator[list[Item]], version: int) -> Item | None:
-    """Returns the item of a key that would answer for `version` once the restore is over, unless it is here."""
+    """Returns the item that a request for `version` would get after the restore, unless it is already restored."""
     any_name = version in {CURRENT, LATEST}
     newest: Item | None = None
     shown: Content | None = None
@@ -46,7 +46,7 @@ async def awaited(source: Source, batches: AsyncIterator[list[Item]], version: i
 
 
 async def leading(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
-    """Yields the latest awaited version of each key of which these items alone would show an older one."""
+    """Yields the latest pending version of each key for which these items alone would expose an older one."""
     whole = {item.slot.key for item in items if item.resume}
     partial = sorted((item for item in items if item.slot.key not in whole), key=lambda item: item.content.modified)
     for item in {item.slot.key: item for item in partial}.values():
@@ -58,7 +58,7 @@ async def leading(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
 
 
 async def _marker_for(source: Source, unsaved: Item) -> Item:
-    """Returns a delete marker just older than the version, so that another backup can still put that in front."""
+    """Returns a delete marker just older than the version, so that another backup can still restore it as current."""
     name, stamp = unsaved.saved.name, unsaved.content.modified
     taken = [one async for one in source.view.versions_of(name.bucket, name.key) if one.content.modified == stamp - 1]
     content = Content(size=0, etag="", modified=Stamp(stamp + 1 if taken else stamp - 1), marker=True)

@@ -1,4 +1,4 @@
-"""A new cluster restores itself: the order that `dwd init` leaves, and the worker that starts its job."""
+"""Bootstraps a new cluster from a backup: `dwd init` writes a spec, and a worker starts the restore job."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ORIGIN = "origin"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """`secret` opens the repository. The restore waits for so many `nodes`, because they decide which profiles fit."""
+    """`secret` opens the repository. The restore waits for this many `nodes`, which decide which profiles fit."""
 
     location: str
     secret: bytes = field(repr=False)
@@ -36,7 +36,7 @@ class Order:
 
 
 class Founder:
-    """The worker of the first node. It calls `begun` once the job exists, and has nothing to do from then on."""
+    """Starts the restore on the first node. It calls `begun` once the job exists, and is idle afterwards."""
 
     name = "dr.founding"
 

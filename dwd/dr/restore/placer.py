@@ -1,6 +1,6 @@
-"""Writes the blocks of saved versions to this cluster's devices, and has their shard place them.
+"""Writes the blocks of saved versions to this cluster's devices, and commits the versions to their shard.
 
-Every call looks first at what is there, so it may be repeated. A large version goes on behind its last staged block.
+Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from dwd.runtime.budget import ByteBudget
 
 VERSIONS_AT_ONCE = 8
 BLOCKS_AT_ONCE = 4
-"""So many blocks of one version are stored side by side."""
+"""The number of blocks of one version that are stored concurrently."""
 BLOCK_SECONDS = 120.0
 ROOM_SECONDS = 600.0
 _PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
@@ -43,7 +43,7 @@ Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
 
 
 class Placer:
-    """Serves one batch of one bucket. `budget` bounds the bytes of blocks that all restores of a node hold."""
+    """Writes one batch of one bucket. `budget` limits the block bytes that all restores on a node hold in memory."""
 
     def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
@@ -51,7 +51,7 @@ class Placer:
         self._unnamed: set[StoredBlock] = set()
 
     async def fill(self, items: Sequence[Item]) -> None:
-        """Places those whose slots are empty."""
+        """Restores the items whose version slots are empty."""
         found = await self._source.inspect(self._row.name, [item.itself for item in items])
         pairs = zip(items, found, strict=True)
         await self._place([(item, 0) for item, there in pairs if there.content is None and not there.touched])
@@ -64,7 +64,7 @@ class Placer:
         await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
     async def repair(self, item: Item) -> None:
-        """Gives a version its bytes again. The item has to say of it all that its row says."""
+        """Rewrites a version's data. The item must match the version's row in every detail."""
         await self._place([(item, 0)], repairs=True)
 
     async def _place(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
@@ -139,7 +139,7 @@ class Placer:
         return stored
 
     async def _name(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
-        """Proposes a command. Its blocks are given up only where it is sure that it did nothing."""
+        """Proposes a command. Releases its blocks only if the command certainly had no effect."""
         self._unnamed -= blocks
         try:
             await self._propose(self._group(item), command)

@@ -1,6 +1,6 @@
-"""Says what a restore would do, and refuses what cannot be right.
+"""Plans a restore, and rejects invalid ones.
 
-Whatever depends on the instant or on clients stands among the estimates: `latest` moves on while an operator reads.
+Figures that depend on the time or on clients are listed as estimates: `latest` advances while an operator reads.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ NOTES_MAX = 40
 
 @dataclass(slots=True)
 class _Survey:
-    """Counts versions, but for `hidden` and `lost`, which count keys."""
+    """`hidden` and `lost` count keys. The other counters count versions."""
 
     whole: bool = True
     versions: int = 0
@@ -101,7 +101,7 @@ def require_restorable(view: ControlView, bucket: str) -> None:
 
 
 def shortened(notes: Sequence[str]) -> tuple[str, ...]:
-    """Returns as many notes as a plan or a record has room for."""
+    """Truncates the notes to fit into a plan or a record."""
     more = len(notes) - NOTES_MAX
     return (*notes[:NOTES_MAX], f"and {more:,} more such notes") if more > 0 else tuple(notes)
 
@@ -162,7 +162,7 @@ async def _compare(source: Source, row: BucketRow, items: Sequence[Item], found:
 
 
 async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
-    """Reads a few blocks, and tells how long all would take at that rate."""
+    """Reads a few blocks, and estimates the total duration from their rate."""
     if not found.sample:
         return ()
 

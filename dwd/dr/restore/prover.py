@@ -37,7 +37,7 @@ BLOCKS_A_LOOK = 64
 
 
 class Prover:
-    """Serves one batch of one bucket. Raises Corrupt restore.unproven for a difference that nobody else has made."""
+    """Verifies one batch of one bucket. Raises Corrupt restore.unproven for a difference that no other writer made."""
 
     def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget
@@ -46,7 +46,7 @@ class Prover:
         self.deleted: list[Item] = []
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
-        """Returns the proof with these items counted in."""
+        """Verifies the items, and returns the proof with them added."""
         found = await self._source.inspect(self._row.name, [item.itself for item in items], whole=True)
         proven: list[SavedVersion] = []
         kept: list[Item] = []

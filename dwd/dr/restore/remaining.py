@@ -1,4 +1,4 @@
-"""Lists what operators still have to do before a restored cluster is the one that was lost."""
+"""Lists the steps that operators must still take before a restored cluster replaces the lost one."""
 
 from __future__ import annotations
 

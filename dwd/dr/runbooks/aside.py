@@ -1,4 +1,4 @@
-"""Parses and evaluates on threads of their own, so that no runbook takes those that the rest of the node needs."""
+"""Parses and evaluates runbooks in a separate thread pool, so that they cannot starve the rest of the node."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ V = TypeVar("V")
 Given = TypeVarTuple("Given")
 
 THREADS = 3
-"""This is one more than lint and dry runs can take."""
+"""One more thread than lint and dry runs can occupy."""
 BREATH_SECONDS = 0.000_5
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 
 async def aside(work: Callable[[*Given], V], *arguments: *Given) -> V:
-    """Returns what `work` does. Its expressions often let the event loop run, and end when the caller is cancelled."""
+    """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
     left = threading.Event()
 
     def breathe() -> None:

@@ -1,10 +1,10 @@
-"""Takes the steps of one run to their ends, from wherever an earlier runner left them.
+"""Executes the steps of one run, resuming where an earlier runner stopped.
 
 Invariants:
-* a step is recorded under the job's lease before it acts, so whoever finds it running knows that it may have acted;
-* such a step is only repeated where that is harmless. A job is found again; of anything else a person is asked;
-* the commands of a method carry the lease, and a new runner tells the shards its own before it goes on;
-* control is asked for the starter's rights before each act.
+* a step is recorded under the job's lease before it starts, so one that is found running may have had an effect;
+* such a step is repeated only if that is harmless. A job is looked up again; in other cases an operator is asked;
+* a method's commands carry the lease, and a new runner sends the shards its own lease before it continues;
+* before each action, the control group is asked for the rights of whoever started the run.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.dr")
 
 
 class Performer:
-    """Works under one lease. `entries` are the steps as they were last recorded."""
+    """Executes steps under one lease. `entries` are the steps as they were last recorded."""
 
     def __init__(self, parts: DrParts, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
         self._parts, self._webhooks, self._job, self._row = parts, webhooks, job, row
@@ -59,7 +59,7 @@ class Performer:
         self.entries: dict[str, Entry] = {}
 
     async def resume(self) -> None:
-        """Reads what earlier runners recorded, and shuts out the calls that they may still make."""
+        """Reads what earlier runners recorded, and fences any calls that they may still make."""
         self.entries = {one.path: one for one in await self._journal.entries(self._job.id)}
         self._number = max((one.number for one in self.entries.values()), default=0)
         self._secrets = await self._journal.secrets(self._job.id)
@@ -167,7 +167,7 @@ class Performer:
         return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
 
     async def _started(self, task: Task) -> JobId | None:
-        """Finds the job of an attempt that was not heard of again. Ids of jobs and revisions are both log indexes."""
+        """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
         kept, parts = await self._journal.steps.find(key_of(self._job.id, task.path)), self._parts
         wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
         while kept and more:
@@ -210,7 +210,7 @@ class Performer:
                 raise DwError(error.code, error.message, hint="see `dwctl remote list`") from error
 
     async def _heard(self, task: Task, entry: Entry) -> Entry:
-        """Waits for people. A reply that was acknowledged counts, however close to the time-out it came."""
+        """Waits for an operator's reply. An acknowledged reply counts, however close to the timeout it came."""
         waiting, key = entry.state, key_of(self._job.id, task.path)
         until = entry.tried_unix_ms + entry.timeout_ms
 
@@ -237,7 +237,7 @@ class Performer:
         return entry
 
     async def _dismissed(self, task: Task) -> Entry:
-        """Ends a step that waits for people in a run that was cancelled. A reply or a claim until then counts."""
+        """Ends a cancelled run's step that waits for an operator. An earlier reply or claim still counts."""
 
         def ended(found: Entry) -> Entry:
             return self._stamped(_cut_short(settled(found) or found)) if found.state in OPEN else found
@@ -288,7 +288,7 @@ class Performer:
         return entry
 
     async def _insist(self, act: Callable[[], Awaitable[V]]) -> V:
-        """Asks control until it answers or the lease is lost: an election must not put a step in doubt."""
+        """Retries until the control group answers or the lease is lost: an election must not leave a step in doubt."""
         while True:
             try:
                 return await act()
@@ -298,7 +298,7 @@ class Performer:
             await self._job.wait(LOOK_SECONDS_MAX / 4)
 
     async def _rest(self, entry: Entry) -> None:
-        """Rests for a quarter of the time that the attempt has taken, within bounds."""
+        """Sleeps for a quarter of the time that the attempt has taken, within bounds."""
         await self._job.wait(min(LOOK_SECONDS_MAX, max(LOOK_SECONDS_MIN, (self._now() - entry.tried_unix_ms) / 4000)))
 
     async def _rest_until(self, unix_ms: int) -> None:
@@ -307,7 +307,7 @@ class Performer:
 
 
 def _cut_short(entry: Entry) -> Entry:
-    """Returns the last record of a cancelled step. One that got done all the same stays so, to be undone."""
+    """Returns the last record of a cancelled step. A step that completed anyway stays done, so that it is undone."""
     if entry.state in OPEN - {State.RETRYING} and (entry.action is Action.DO or entry.claimed):
         return replace(entry, state=State.ABANDONED, error="nobody knows whether it took effect")
     return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)

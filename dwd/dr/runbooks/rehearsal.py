@@ -1,6 +1,6 @@
-"""Makes a dry run: checks and the plans of jobs are real, rights are tried, and nothing is changed or recorded.
+"""Dry-runs a runbook: it runs checks, plans jobs and tests rights, but changes and records nothing.
 
-What fails after a step that would have changed something is only *unsure*: that change might have mended it.
+A failure after a step that would have made a change is only *unsure*, because that change might have fixed it.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Clusters of real daemons on loopback that exist for one drill."""
+"""Runs a temporary cluster of real daemons on loopback for one drill."""

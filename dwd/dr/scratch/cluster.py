@@ -1,4 +1,4 @@
-"""A development cluster in a yard, as its operator and its clients see it."""
+"""Runs a development cluster in a scratch directory, and accesses it as an operator and as a client."""
 
 from __future__ import annotations
 

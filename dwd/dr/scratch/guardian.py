@@ -1,7 +1,7 @@
-"""A process that clears a scratch directory away once its owner is done, dead or frozen.
+"""Runs as a process that removes a scratch directory once its owner has finished, died or frozen.
 
-The owner holds the guardian's standard input, and writes to it now and then. The kernel closes that pipe however the
-owner ends. A process belongs to the directory if it works below it and has MARK in its environment.
+The owner writes heartbeats to the reaper's standard input. The kernel closes that pipe however the owner exits. A
+process belongs to the directory if its working directory is below it and its environment has MARK.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def clear(directory: Path) -> None:
 
 
 def inhabitants(directory: Path) -> list[int]:
-    """Returns the directory's processes, also after it was deleted under them."""
+    """Returns the directory's processes, even if the directory has been deleted."""
     mark, found = os.fsencode(f"{MARK}={directory}"), []
     for entry in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # it has ended, or is another user's

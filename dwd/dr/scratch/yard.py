@@ -1,7 +1,7 @@
-"""A guarded directory in which dwctl may start daemons.
+"""Provides a scratch directory in which dwctl may start daemons. A reaper process cleans it up.
 
-Invariant: the guardian runs before anything else does. Owner and guardian share a lock on the directory, so one that
-is not locked is left over.
+Invariant: the reaper starts before any other process. The owner and the reaper share a lock on the directory, so an
+unlocked directory is abandoned.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ class Yard:
         self.root, self._pipe = root, pipe
 
     def beat(self) -> None:
-        """Tells the guardian that the owner lives."""
+        """Sends the reaper a heartbeat."""
         with suppress(OSError):
             os.write(self._pipe, b".")
 
     async def dwctl(self, *words: str, variables: Mapping[str, str] | None = None) -> Any:
-        """Returns the JSON that dwctl prints. Raises DwError with its complaint, where it prints none."""
+        """Runs dwctl and returns its JSON output. Raises DwError with its error message if there is none."""
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
         own = {guardian.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:
@@ -90,7 +90,7 @@ async def yard(scratch: Path) -> AsyncIterator[Yard]:
 
 
 def left_over(scratch: Path) -> list[Path]:
-    """Returns the directories whose owner and guardian are both gone, as after a power loss."""
+    """Returns the directories whose owner and reaper are both gone, as after a power loss."""
     found = []
     for root in scratch.glob(f"{_PREFIX}*"):
         with suppress(OSError), ExitStack() as descriptors:
@@ -101,7 +101,7 @@ def left_over(scratch: Path) -> list[Path]:
 
 
 def require_room(scratch: Path, needed_bytes: int) -> None:
-    """Raises SafetyRefused where so many bytes would fill the disk of this node."""
+    """Raises SafetyRefused if this many bytes would fill the node's disk."""
     usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
     spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
     if spare < needed_bytes:
@@ -115,6 +115,6 @@ def _made(scratch: Path) -> Path:
 
 
 def _python(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]:
-    """Starts a module of this installation. The loop's own way would fork the daemon, with gRPC's threads at work."""
+    """Starts a module of this installation. The event loop's API would fork the daemon while gRPC's threads run."""
     command = [sys.executable, "-m", module, *words]
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell reads the words

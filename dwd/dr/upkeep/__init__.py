@@ -1,1 +1,1 @@
-"""Looks after repositories: adds, verifies, prunes and exports them."""
+"""Adds, verifies, prunes and exports repositories."""

@@ -1,4 +1,4 @@
-"""Compares what backups need with what the target holds. Verification, prune and export all begin with that."""
+"""Compares the files that backups need with those on the target. Verify, prune and export start with this scan."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ A = TypeVar("A")
 FINDINGS_MAX = 1_000
 BATCH = 500
 Tick = Callable[[], Awaitable[None]]
-"""Is called again and again while work goes on. It may raise to end that."""
+"""A callback that long work calls regularly. It may raise to abort the work."""
 _ALWAYS_NEEDED = ("config/", "stubs/", "holds/", "locks/", "ended/")
 _BESIDE_ARCHIVE = (*_ALWAYS_NEEDED, CONDEMNED, "manifests/", "trees/", "pages/", "control/", "packs/", "partial/")
 _SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, size INT) WITHOUT ROWID"
@@ -54,7 +54,7 @@ class Counted:
 
 
 async def unwatched() -> None:
-    """Serves as the `Tick` of work that nobody watches."""
+    """Implements a `Tick` that does nothing."""
 
 
 def incomplete(chain: Chain) -> list[str]:
@@ -83,9 +83,9 @@ async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tic
 
 
 class Census:
-    """Keeps its table in a scratch file. `findings` has a line for each file that is wrong, by its path.
+    """One scan, with its table in a scratch file. `findings` has a line for each faulty file, keyed by path.
 
-    Call `mark` before `take_stock`: a file is named only after it is durable, so writers cause no false finding.
+    Call `mark` before `take_stock`: a file is referenced only once durable, so writers cause no false finding.
     """
 
     def __init__(self, repository: Repository, tick: Tick = unwatched) -> None:
@@ -100,7 +100,7 @@ class Census:
         self._database = ScratchDatabase(repository.scratch, _SCHEMA)
 
     async def take(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
-        """Counts the whole repository as it is."""
+        """Scans the whole repository in its current state."""
         chain = await self.chain(written)
         await self.mark(chain.manifests, shipped or {})
         await self.take_stock()
@@ -150,7 +150,7 @@ class Census:
         return entry is not None and any(follows(entry, base) for base in self._oldest)
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:
-        """Notes what runs and shipments have saved so far, after `take_stock`. Damage to it is for them to find."""
+        """Marks what unfinished runs and shipments have saved, after `take_stock`. They detect damage themselves."""
         for path in files:
             paths = [path]
             if path.startswith("trees/"):
@@ -164,12 +164,12 @@ class Census:
             await self._run(statement, ((one, "a run that waits") for one in paths))
 
     async def list_archive(self) -> None:
-        """Does the longest part of `take_stock` beforehand. What is archived later never counts as spare."""
+        """Does the slowest part of `take_stock` in advance. Files archived later never count as unused."""
         await self._list("archive/")
         self._archive_listed = True
 
     async def take_stock(self) -> None:
-        """Lists the target, and notes each file that is needed and not there."""
+        """Lists the target, and records each needed file that is missing."""
         target = self._repository.target
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
             await self._list(folder)
@@ -178,7 +178,7 @@ class Census:
             self._note(error, one.finding(error))
 
     async def note_condemned(self) -> None:
-        """Notes the needed files that a verification of the content found damaged, unless they were written anew."""
+        """Records the needed files that a content verification found damaged, unless they have been rewritten."""
         async for one in self.condemned():
             await self.check(one)
 
@@ -191,7 +191,7 @@ class Census:
             self._note(error, file.finding(error))
 
     def needed(self, after: str = "") -> AsyncIterator[Counted]:
-        """Yields in order the files that are needed and there."""
+        """Yields the needed files that exist, in order."""
         return self._each("first NOT NULL AND size NOT NULL", after)
 
     def condemned(self) -> AsyncIterator[Counted]:
@@ -217,7 +217,7 @@ class Census:
             await self._run(statement, rows)
 
     async def _is_ended(self, manifest: Manifest) -> bool:
-        """Believes only a sealed file, because whoever can write the target can make one of that name."""
+        """Trusts only an authenticated file, because anyone who can write to the target can create that name."""
         with self._noting():
             if await is_ended(self._repository, manifest):
                 _ = await self._repository.load(numbered("ended", manifest.number))
@@ -238,7 +238,7 @@ class Census:
             self._walked.add(base.number)
 
     async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
-        """Marks the entries of control, and the segments that overlap others or lie behind a hole."""
+        """Marks the control entries, and the segments that overlap others or follow a gap."""
         oldest = bases[0]
         archive, seen = (oldest.policy, oldest.hold), oldest.cut
         starts = {shard_folder(*archive, one.shard): one.position for base in bases[::-1] for one in base.positions}

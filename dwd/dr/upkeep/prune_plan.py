@@ -1,4 +1,4 @@
-"""Works out which backups of a repository a prune removes, and says so in words."""
+"""Decides which backups of a repository a prune removes, and describes that plan."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LEGAL_HOLD, OBJECT_LOCK = "legal hold", "object lock"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pruning:
-    """The numbers of the backups that go, and of those that stay without the archive behind them."""
+    """The numbers of the backups to remove, and of those that are kept but lose their archive."""
 
     remove: tuple[int, ...]
     end: tuple[int, ...]

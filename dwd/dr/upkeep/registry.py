@@ -1,4 +1,4 @@
-"""Adds repositories to the cluster, and takes them away."""
+"""Adds repositories to the cluster, and removes them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Probe = Callable[[str, str], Awaitable[None]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RepoWish:
-    """Asks for a new repository, or with an `identity` for one that exists."""
+    """Describes a repository to create or, with an `identity`, an existing one to add."""
 
     name: str
     location: str

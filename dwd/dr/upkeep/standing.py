@@ -1,4 +1,4 @@
-"""Says when a repository is verified and pruned, and whether that failed or is overdue."""
+"""Schedules the verification and pruning of a repository, and reports whether they failed or are overdue."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ UNPRUNED_MS_MAX = 30 * 86_400_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """How one kind of work on one repository stands."""
+    """The status of one kind of maintenance on one repository."""
 
     repo: str
     work: str
@@ -37,7 +37,7 @@ class Standing:
 
     @property
     def alarm(self) -> str:
-        """The line for people. It is empty while all is well."""
+        """The warning for operators, or an empty string if there is no problem."""
         what, verb = f"the {self.work} verification of {self.repo}", f"verify {self.repo} --depth {self.work}"
         if self.work == PRUNE:
             what, verb = f"the prune of {self.repo}", f"prune {self.repo}"
@@ -68,7 +68,7 @@ async def schedule_upkeep(parts: DrParts, repo: str, work: str, cron: str, *, zo
 
 
 async def standings(parts: DrParts, repo: Kept[Repo]) -> list[Standing]:
-    """Returns one for each of WORKS. Scheduled work is overdue once it has missed two of its times."""
+    """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
     last = {kept.name: kept.value async for kept in verdicts(parts, repo.name).each()}
     found = []
     for work in WORKS:

@@ -1,4 +1,4 @@
-"""Turns verdicts into metrics, and logs each alarm when it begins. The leader of control does that."""
+"""Exports verification results as metrics, and logs each new alarm. It runs on the control group's leader."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _AGE = metrics.gauge(
 
 
 class VerdictWatch:
-    """The worker that looks at the verdicts."""
+    """The worker that polls the verification results."""
 
     name = "backup.verdicts"
     idle_seconds = 30.0

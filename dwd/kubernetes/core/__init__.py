@@ -1,1 +1,1 @@
-"""Reads the documents of Kubernetes, and decides what to change in them."""
+"""Parses Kubernetes objects, and computes patches for them."""

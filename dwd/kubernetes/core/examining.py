@@ -1,4 +1,4 @@
-"""Asks a release whether it could run in a pod, through an ephemeral container beside the daemon.
+"""Checks whether a release could run in a pod, through an ephemeral container beside the daemon.
 
 That container has the daemon's mounts, variables and rights. It runs `dwd pod examine`, and answers in its termination
 message. The machine has pulled the image by then, which shortens the switch.
@@ -27,9 +27,9 @@ _NO_IMAGE = frozenset({"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", 
 
 
 def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
-    """Returns the container whose answer counts: one that has not ended, or ended a moment ago.
+    """Returns the container whose result is valid: one that has not exited, or exited a moment ago.
 
-    Where the pod has room for no more, the last answer counts however old it is.
+    If no more containers may be added to the pod, the last result is used regardless of its age.
     """
     examiners = _examiners(pod)
     last = next((one["name"] for one in reversed(examiners) if one["image"] == image), None)
@@ -41,7 +41,7 @@ def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
 
 
 def addition(pod: Document, image: str) -> Document:
-    """Returns the patch that adds an examiner. Raises SafetyRefused where the pod has too many."""
+    """Returns the patch that adds an ephemeral container. Raises SafetyRefused if the pod has too many."""
     metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_examiners(pod))
     if count >= EXAMINATIONS_MAX:
         raise SafetyRefused(

@@ -1,7 +1,7 @@
-"""Decides how a StatefulSet must look so that one pod, and no other, changes its release.
+"""Plans the change to a StatefulSet that switches the release of exactly one pod.
 
-Forward, the partition falls by one ordinal at a time. A pod below it keeps its release, also when it is evicted.
-A partition cannot take back one pod in the middle, and a broken pod must go back first. So the way back uses the
+An upgrade lowers the partition by one ordinal at a time. A pod below it keeps its release, even if it is evicted. A
+partition cannot roll back one pod in the middle, and a broken pod must be rolled back first. So a rollback uses the
 strategy OnDelete, and its last step restores the rolling strategy (ADR 0171).
 """
 
@@ -19,7 +19,7 @@ from dwd.kubernetes.core.objects import DAEMON, PREPARE, Document, Pod, Stateful
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Switch:
     changes: Document | None
-    """The patch for the StatefulSet, unless it looks right already."""
+    """The patch for the StatefulSet, or None if it needs no change."""
     delete: Pod | None
     """The pod to delete once the controller has seen the patch."""
 

@@ -1,1 +1,1 @@
-"""Objectives, counts and budgets as values."""
+"""Defines objectives, counts and error budgets, without I/O."""

@@ -45,7 +45,7 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """How one objective stands in a period. None means that there is no data, and so does a missing window."""
+    """The status of one objective in a period. None, or a missing window, means that there is no data."""
 
     objective: Objective
     counts: TallySum

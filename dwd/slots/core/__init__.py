@@ -1,1 +1,1 @@
-"""What a release is signed for, and when a node gives a release up. No I/O."""
+"""Verifies release manifests, and decides when a node falls back to the previous release, without I/O."""

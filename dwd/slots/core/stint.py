@@ -1,4 +1,4 @@
-"""How a release has fared on a node since it became active, and when the node gives it up.
+"""Tracks a release's health since its activation, and decides when the node falls back to the previous one.
 
     order ----> PROBATION --- served long enough --------------> SETTLED
                     | cannot load, never ready, or three crashes     ^
@@ -7,9 +7,9 @@
                     | three crashes and never ready                  |
                     +--- the release that was given up, for good ----+
 
-The last step is for a cluster that was finalised during the probation: the release before then refuses the data.
+The last step is for a cluster that was finalized during the probation: the previous release then refuses the data.
 
-Hazard: a stint is a file that supervisors of two releases read. It may only gain fields.
+Hazard: the activation record is a file that supervisors of two releases read. It may only gain fields.
 """
 
 from __future__ import annotations
@@ -39,25 +39,25 @@ class Stint:
     strikes: int = 0
     """How often this release crashed before it settled."""
     crashes: int = 0
-    """How often any release crashed since the last order."""
+    """How often any release crashed since the last requested activation."""
     went_back: str = ""
     since_unix_ms: int = 0
 
 
 def ordered(stint: Stint | None, release: str, now_unix_ms: int) -> Stint:
-    """Returns what follows an order to run `release`."""
+    """Returns the record after a request to activate `release`."""
     if stint is None:
         return Stint(release=release, since_unix_ms=now_unix_ms)
     if stint.release == release:
         return stint
-    # A release that never served is no way back.
+    # A release that never served is not a rollback target.
     untried = stint.standing is Standing.PROBATION and not stint.was_ready and stint.previous != release
     previous = stint.previous if untried else stint.release
     return Stint(release=release, previous=previous, standing=Standing.PROBATION, since_unix_ms=now_unix_ms)
 
 
 def crashed(stint: Stint, how: str) -> Stint:
-    """Counts an end that nobody asked for. `how` is like "exit code 1"."""
+    """Counts an unexpected exit. `how` is a text such as "exit code 1"."""
     counted = replace(stint, crashes=stint.crashes + 1)
     if stint.standing is Standing.SETTLED:
         return counted
@@ -68,7 +68,7 @@ def crashed(stint: Stint, how: str) -> Stint:
 
 
 def given_up(stint: Stint, why: str) -> Stint:
-    """Returns to the release before, unless this one has settled. `why` is a sentence without its subject."""
+    """Falls back to the previous release, unless this one has settled. `why` is a sentence without its subject."""
     reason = f"{stint.release} {why}"
     back = replace(stint, release=stint.previous, previous=stint.release, was_ready=False, strikes=0)
     match stint.standing:
@@ -83,12 +83,12 @@ def given_up(stint: Stint, why: str) -> Stint:
 
 
 def served(stint: Stint, seconds: float, *, probation_seconds: float) -> Stint:
-    """Judges a release whose daemon became ready `seconds` ago."""
+    """Updates the status of a release whose daemon became ready `seconds` ago."""
     if stint.standing is Standing.PROBATION and seconds < probation_seconds:
         return replace(stint, was_ready=True)
     return replace(stint, standing=Standing.SETTLED, was_ready=True, strikes=0)
 
 
 def longer_pause(seconds: float) -> float:
-    """Returns how long to wait before a start, when the one after a pause of `seconds` soon failed."""
+    """Returns the next restart back-off, after a start that followed a pause of `seconds` failed quickly."""
     return min(max(2 * seconds, PAUSE_SECONDS_FIRST), PAUSE_SECONDS_MAX)

@@ -1,1 +1,1 @@
-"""Both ends of the calls that a supervisor takes."""
+"""Implements the client and server of the supervisor's gRPC service."""

@@ -1,1 +1,1 @@
-"""What an upgrade is, and every decision in it. Sans-IO."""
+"""Defines the state of an upgrade and makes its decisions, without I/O."""

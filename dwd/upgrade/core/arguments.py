@@ -1,15 +1,4 @@
-"""An order as the arguments of the job "upgrade.roll". What is left out has its default.
-
-target          the release, like 1.1.0
-method          slots, hook or kubernetes
-canary          the name of a node
-soak            seconds
-on_failure      stop or rollback
-auto_finalize   seconds after the last node
-waive           names of pre-flight checks, with commas between them
-at_once         nodes
-leave           seconds
-"""
+"""Parses the arguments of the job "upgrade.roll" into an `UpgradeSpec`. Omitted arguments get their defaults."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ class Served:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Watch:
-    """What has been seen of the canary. It is the cursor of the soak, so another runner goes on with it."""
+    """The observations of the canary so far. Another runner resumes the soak from this cursor."""
 
     seconds: float = 0.0
     """How long it has been watched. Time in which no runner looked does not count."""

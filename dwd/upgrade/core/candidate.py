@@ -14,7 +14,7 @@ from dwd.upgrade.core.values import Finding
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Site:
-    """What a switcher found on one node. None means that it could not look, or could not ask."""
+    """What a switcher found on one node. A field is None if it could not be read."""
 
     node: str
     installation: Installation | None = None

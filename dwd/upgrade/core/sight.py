@@ -1,4 +1,4 @@
-"""The daemons as they told of themselves at one moment, and what an upgrade waits for in that."""
+"""Defines a snapshot of all daemons' status, and the conditions on it that an upgrade waits for."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.meta.core.control.rows import Liveness, NodeRow
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSight:
-    """One member of the cluster. Of a daemon that did not answer only the row is known."""
+    """One member of the cluster. If its daemon did not answer, only the row is known."""
 
     row: NodeRow
     release: str = ""
@@ -21,7 +21,7 @@ class NodeSight:
     memory_bytes: int = 0
     leads: frozenset[GroupId] = frozenset()
     applied: Mapping[GroupId, int] = field(default_factory=dict)
-    """The applied index of each sound replica here."""
+    """The applied index of each healthy replica on the node."""
     faults: tuple[str, ...] = ()
     """A sentence for each device that should work and does not."""
 
@@ -35,7 +35,7 @@ class NodeSight:
 
     @property
     def is_down(self) -> bool:
-        """Control says so too. One late answer may only mean that the asker is busy."""
+        """True only if the control group agrees. One late answer may just mean that the caller is busy."""
         return not self.answers and self.row.liveness is Liveness.DOWN
 
     @property
@@ -45,7 +45,7 @@ class NodeSight:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupSight:
-    """A group as its leader tells it. `members` are the names of nodes."""
+    """A group as its leader reports it. `members` are node names."""
 
     commit: int
     members: frozenset[str]
@@ -56,11 +56,11 @@ class GroupSight:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sight:
     nodes: Mapping[str, NodeSight]
-    """By name."""
+    """The nodes, keyed by name."""
     groups: Mapping[GroupId, GroupSight | None]
     """A group is None where no leader answered."""
     short: int | None
-    """How many blocks lack a fragment, or have one in the wrong place. None where a shard did not tell."""
+    """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
 
     def silent(self) -> list[str]:
         return [one.name for one in self.nodes.values() if not one.answers]
@@ -74,9 +74,9 @@ class Sight:
 
 
 def not_caught_up(sight: Sight, node: NodeSight, marks: Mapping[GroupId, int]) -> str:
-    """Returns why the node cannot serve as before, or nothing.
+    """Returns why the node cannot serve as before, or an empty string.
 
-    `marks` are the commit indexes at some moment after its start. Under load it never reaches those of the present.
+    `marks` are the commit indexes at some moment after its start. Under load it never reaches the current ones.
     """
     if not node.answers:
         return f"{node.name} does not answer"
@@ -91,14 +91,14 @@ def not_caught_up(sight: Sight, node: NodeSight, marks: Mapping[GroupId, int]) -
 
 
 def not_redundant(sight: Sight, allowed: int = 0) -> str:
-    """Returns why repair is not done, or nothing. So many blocks are `allowed` to fall short."""
+    """Returns why repair is not done, or an empty string. Up to `allowed` blocks may be under-replicated."""
     if sight.short is None:
         return "not every shard has told how its blocks stand"
     return f"repair is pending for {counted(sight.short - allowed, 'block')}" if sight.short > allowed else ""
 
 
 def no_quorum(sight: Sight, going: Collection[str]) -> str:
-    """Returns which groups would stop without these nodes, or nothing."""
+    """Returns which groups would lose their quorum without these nodes, or an empty string."""
     stopped = []
     for group, told in sight.groups.items():
         voters = told.members - told.learners if told else frozenset[str]()
@@ -109,7 +109,7 @@ def no_quorum(sight: Sight, going: Collection[str]) -> str:
 
 
 def not_whole(sight: Sight, *, apart: Collection[str] = ()) -> str:
-    """Returns why some node does not serve as it should, or nothing. The nodes `apart` are not looked at."""
+    """Returns why some node is unhealthy, or an empty string. Ignores the nodes in `apart`."""
     if silent := [name for name in sight.silent() if name not in apart]:
         return f"no answer from {first_few(silent)}"
     faults = (not_caught_up(sight, node, {}) for name, node in sight.nodes.items() if name not in apart)

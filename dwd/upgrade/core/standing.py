@@ -1,6 +1,6 @@
-"""Says how an upgrade stands and what an operator may do, for somebody who did not see it begin.
+"""Describes an upgrade's status and the possible next steps, for an operator who did not see it begin.
 
-`dwctl upgrade status`, `status`, `why`, `doctor` and the alerts all speak from here, so they cannot disagree.
+`dwctl upgrade status`, `status`, `why`, `doctor` and the alerts all use this module, so they cannot disagree.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ class Waits(StrEnum):
     NOTHING = "nothing"
     """It is over, or there is none."""
     ITSELF = "itself"
-    """A job works on it, or a clock will finalise it."""
+    """A job is working on it, or a timer will finalize it."""
     OPERATOR = "operator"
-    """It is left halfway."""
+    """It has stopped partway, and needs an operator."""
     FINALIZING = "finalizing"
     """Every node has the new release, and nobody has decided to keep it."""
 
@@ -40,7 +40,7 @@ class Standing:
     waits: Waits
     next: str = ""
     since_unix_ms: int | None = None
-    """Since when it has waited to be finalised. Nobody knows that of nodes that were switched by hand."""
+    """When it began waiting to be finalized. This is unknown if the nodes were switched by hand."""
 
 
 def job_of(live: Sequence[JobRow]) -> JobRow | None:
@@ -49,7 +49,7 @@ def job_of(live: Sequence[JobRow]) -> JobRow | None:
 
 
 def standing(upgrade: Upgrade | None, job: JobRow | None, running: Collection[Release], finalized: Series) -> Standing:
-    """`upgrade` is the newest, and `running` holds the releases of the nodes, as far as they are known."""
+    """Returns the status of the newest `upgrade`. `running` holds the nodes' releases, as far as they are known."""
     if upgrade is not None and upgrade.is_open:
         if upgrade.phase is Phase.UPGRADED and job is None and Release.parse(upgrade.source) in running:
             summary = f"the upgrade to {upgrade.order.target} had reached every node, but some run {upgrade.source} now"

@@ -1,4 +1,4 @@
-"""An upgrade as control keeps it: what was ordered, how far it is, and what happened to each node.
+"""Defines an upgrade as the control group stores it: its spec, its phase, and the progress of each node.
 
 Hazard: these are records (`dwd.meta.records`), which daemons of two releases read. They may only gain fields.
 """
@@ -47,7 +47,7 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """What an operator asked for."""
+    """The upgrade that an operator requested."""
 
     target: str
     """The release, like "1.1.0"."""
@@ -186,6 +186,6 @@ class Passage:
         return self.stage not in {Stage.DONE, Stage.FAILED}
 
     def at(self, stage: Stage, now_ms: int, reason: str = "") -> Passage:
-        """Returns the passage as it enters the stage."""
+        """Returns a copy that has entered the stage."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)

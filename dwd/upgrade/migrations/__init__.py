@@ -1,1 +1,1 @@
-"""Migrations of the groups of a cluster: listed, rehearsed, run when an upgrade is finalised, and taken back."""
+"""Lists, dry-runs, applies and reverts the migrations of Raft groups. They run when an upgrade is finalized."""

@@ -1,4 +1,4 @@
-"""How far each migration has come in a cluster, and what a dry run found."""
+"""Describes the progress of each migration in a cluster, and the result of a dry run."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ class State(StrEnum):
     GOING_BACK = "going back"
     APPLIED = "applied"
     CHANGED = "changed"
-    """A ledger has it with another checksum than this binary."""
+    """A group's migration history records a different checksum than this binary has."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Standing:
-    """One migration over all groups of its kinds."""
+    """The status of one migration across all groups that it applies to."""
 
     description: Description
     state: State
@@ -35,7 +35,7 @@ class Standing:
     by: str = ""
     started_unix_ms: int = 0
     duration_ms: int = 0
-    """From its first entry in any group to its latest."""
+    """The time from its first entry in any group to its latest entry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,12 +43,12 @@ class DryRun:
     """What the pending migrations did to copies of the groups."""
 
     groups: int
-    """How many were copied. A group in which no row would be read or changed is not."""
+    """The number of groups copied. A group is skipped if no row in it would be read or changed."""
     rows: int
     seconds: float
     """How long the work itself took on the copies."""
     estimated_seconds: float
-    """How long finalising would take at its pace."""
+    """How long finalizing would take at its pace."""
     faults: tuple[str, ...]
 
 
@@ -57,7 +57,7 @@ def concerns(migration: Description, group: GroupId) -> bool:
 
 
 def standing_of(migration: Description, ledgers: Mapping[GroupId, Ledger], sizes: Mapping[GroupId, int]) -> Standing:
-    """`sizes` has the rows that the migration goes over, in each group that has not finished it."""
+    """Returns a migration's status. `sizes` counts the rows that it covers in each unfinished group."""
     every = {group: ledger.row(migration.number) for group, ledger in ledgers.items() if concerns(migration, group)}
     rows = {group: row for group, row in every.items() if row is not None}
     done = sum(row.is_done(backward=False) for row in rows.values())

@@ -1,1 +1,1 @@
-"""Migrations of what one node keeps for itself: device indexes, the archive of metrics, and its settings file."""
+"""Migrates a node's local files: device indexes, the metrics archive and the settings file."""

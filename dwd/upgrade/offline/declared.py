@@ -1,4 +1,4 @@
-"""How offline migrations are declared. They are data, so their checksums outlast reformatting and new Pythons."""
+"""Defines offline migrations as data, so that their checksums survive code formatting and new Python versions."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Reformatting:
     format: int
     forward: Way
     backward: Way | str
-    """The way back, or the reason why there is none."""
+    """The statements that revert the migration, or the reason why it is irreversible."""
 
     @property
     def description(self) -> Description:

@@ -1,10 +1,10 @@
-"""Which offline migrations this node has applied: one file for each migration and what it was applied to.
+"""Records the offline migrations that this node has applied, in one file for each migration and target.
 
-    data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is of its target
+    data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of its target
 
-A store tells its own format, so the ledger never decides what runs. It keeps out a binary that lacks a migration, or
-has it in another form.
-Invariant: a row is durable before its migration takes effect, and goes only after that was taken back.
+Each store records its own format, so this history never decides what runs. It rejects a binary that lacks a migration,
+or has a different form of it.
+Invariant: a row is durable before its migration takes effect, and is deleted only after the migration is reverted.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ class Applied:
 
 
 class Ledger:
-    """Its methods block, and raise StorageFailed."""
+    """The applied migrations on disk. Its methods block, and raise StorageFailed."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self._files = files
         self._directory = directory
 
     def rows(self) -> list[Applied]:
-        """Raises Corrupt."""
+        """Returns the applied migrations. Raises Corrupt."""
         names = self._files.list(self._directory) if self._files.exists(self._directory) else []
         return [self._read(self._directory / name) for name in names if name.endswith(".json")]
 

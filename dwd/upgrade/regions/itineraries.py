@@ -1,4 +1,4 @@
-"""Keeps the upgrades of regions that this region has run, as records of control named after their jobs."""
+"""Stores the regional rollouts that this region has run, as records in the control group named after their jobs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ KEPT_MAX = 20
 
 
 class Itineraries:
-    """It holds no state. Its coroutines are linearizable, and raise what proposing and asking raise."""
+    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
 
     def __init__(self, meta: RecordKeeper, clock: Clock) -> None:
         self._clock = clock
@@ -35,18 +35,18 @@ class Itineraries:
         return found.value if found else None
 
     async def open(self, job: RunningJob, itinerary: Itinerary) -> None:
-        """Adds the itinerary, unless the job has done so."""
+        """Adds the rollout, unless the job has already done so."""
         if await self.of(job.id) is None:
             await self._records.put(numbered(job.id), itinerary, expected=ABSENT, fence=job.fence)
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
     async def change_leg(self, job: RunningJob, region: str, change: Callable[[Leg], Leg]) -> Leg:
-        """Keeps what `change` makes of the leg, together with the event that tells of it."""
+        """Applies `change` to a region's step, and stores the result together with its event."""
         kept = await self._change(job.id, region, lambda old: old.with_leg(change(old.leg(region))), job.fence)
         return kept.leg(region)
 
     async def approve(self, region: str, percent: int, *, by: str) -> Itinerary:
-        """Approves in the newest itinerary. Raises NotFound, and Conflict unless just that is awaited."""
+        """Approves a weight in the newest rollout. Raises NotFound, and Conflict unless it awaits approval."""
         newest, approval = await self.newest(), Approval(percent=percent, by=by, unix_ms=self._clock.unix_ms())
         return await self._change(
             newest.job if newest else 0, region, lambda old: approved(old, region, approval), None
@@ -86,7 +86,7 @@ def _event(before: Kept[Itinerary], leg: Leg) -> RecordEvent:
 
 
 def _told(leg: Leg, target: str) -> tuple[str, str]:
-    """Returns the end of the event's kind, and of its sentence."""
+    """Returns the suffixes of the event's kind and of its text."""
     match leg.stage:
         case LegStage.WAITING | LegStage.LEAVING | LegStage.RETURNING:
             return "shifted", f"gets {leg.percent} % of its clients"

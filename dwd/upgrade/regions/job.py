@@ -1,7 +1,7 @@
-"""The job "upgrade.regions": region by region, clients are sent elsewhere, the region is upgraded, and they return.
+"""The job "upgrade.regions" takes one region at a time: it moves traffic away, upgrades, and moves traffic back.
 
-The itinerary says what should be, and every look tells the region again. So any runner can go on at any point.
-Invariant: the job lowers the weight of one region at a time, and gives it back however it ends.
+The stored rollout is the desired state, and every poll resends it to the region. So any runner can resume anywhere.
+Invariant: the job lowers the weight of one region at a time, and restores it however the job ends.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a node has for upgrades of regions."""
+"""Holds a node's services for regional rollouts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plans an upgrade of regions: asks each for its pre-flight, and sees who can take its clients."""
+"""Plans a regional rollout: runs each region's pre-flight checks, and finds the regions that can take its traffic."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class _Turn:
 
 
 async def planned(wishes: Wishes, steward: Steward, failover: FailoverParts, *, force: bool) -> JobPlan:
-    """Raises what the pre-flight of any region raises, NotFound, and SafetyRefused."""
+    """Returns the plan. Raises NotFound, SafetyRefused, and whatever any region's pre-flight raises."""
     matrix = await failover.matrix()
     turns = [
         await _turn(region, wishes, steward, failover, matrix, force=force)
@@ -62,7 +62,7 @@ async def planned(wishes: Wishes, steward: Steward, failover: FailoverParts, *, 
 
 @contextmanager
 def naming(region: Region) -> Iterator[None]:
-    """Has errors say which region they are about."""
+    """Adds the region's name to errors raised in the block."""
     try:
         yield
     except DwError as error:

@@ -1,6 +1,6 @@
-"""This region's side of an upgrade of regions: it consents, is claimed, rolls, and tells load balancers its weight.
+"""Runs this region's side of a regional rollout: consent, claim, upgrade, and the weight for load balancers.
 
-Each region keeps its own weight, and not the charter. So no majority of the regions is needed to change it.
+Each region stores its own weight, outside the federation config. So changing it needs no majority of the regions.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 
 
 class Steward:
-    """It holds no state. Its coroutines raise what proposing and asking raise, besides what they name."""
+    """A stateless agent. Its coroutines raise the errors that they name, and whatever proposals and queries raise."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class Steward:
             links.serve(kind, handler)
 
     async def ask(self, region: Region, request: Ask[A]) -> A:
-        """Asks the steward of any region, also this one. Raises as `Links.ask` does."""
+        """Sends a request to the agent of any region, including this one. Raises whatever `Links.ask` raises."""
         if region.number == self._own().number:
             return cast("A", await self._handlers[type(request)](region, request))
         seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
@@ -97,11 +97,11 @@ class Steward:
         )
 
     async def withdraw(self) -> Consent:
-        """Takes this region out of any upgrade of regions, and gives it its full weight. Its own upgrade goes on."""
+        """Removes this region from any regional rollout, and restores its full weight. Its own upgrade continues."""
         return await self._change(claims.withdrawn)
 
     async def with_other_regions(self, versions: Finding, target: Release) -> Finding:
-        """Fails the check of versions if a region would be two series behind. A silent one is a warning."""
+        """Fails the version check if a region would be two series behind. An unreachable region causes a warning."""
         federation = self._federation()
         if federation is None or not versions.passed or target.series == self._series().name:
             return versions
@@ -181,7 +181,7 @@ class Steward:
         return replace(found, series=self._series().name)
 
     async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
-        """An upgrade to the same release that is under way here counts as the job's own."""
+        """Claims this region for a job, which adopts any running upgrade to the same release."""
         newest = await self._upgrades.newest()
         adopted = _phase_towards(newest, warrant.target) is not None
         after = 0 if newest is None else newest.number - adopted

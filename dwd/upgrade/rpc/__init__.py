@@ -1,1 +1,1 @@
-"""What upgrades ask other nodes over gRPC."""
+"""Implements the gRPC calls between nodes during an upgrade."""

@@ -1,4 +1,4 @@
-"""The service "Migrating" between nodes, at both of its ends. `dwd.admin.access` lets only nodes call it."""
+"""Implements the client and server of the gRPC service "Migrating". `dwd.admin.access` lets only nodes call it."""
 
 from __future__ import annotations
 

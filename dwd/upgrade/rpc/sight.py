@@ -1,4 +1,4 @@
-"""Asks every daemon how it stands. Release 1.0 answers all of it."""
+"""Takes a cluster snapshot by asking every daemon for its status. Release 1.0 supports all these calls."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _GIVEN_UP = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 
 async def sight_of(channels: Channels, topology: Topology, groups: Sequence[GroupId]) -> Sight:
-    """`groups` are all that there should be."""
+    """Queries all nodes. `groups` lists every group that should exist."""
     told: dict[NodeId, pb.NodeStatusReply] = {}
 
     async def ask(row: NodeRow) -> None:
@@ -36,7 +36,7 @@ async def sight_of(channels: Channels, topology: Topology, groups: Sequence[Grou
 
 
 def assembled(topology: Topology, groups: Sequence[GroupId], told: Mapping[NodeId, pb.NodeStatusReply]) -> Sight:
-    """Of two nodes that claim a group, the one with the higher term leads it."""
+    """Combines the answers. If two nodes claim to lead a group, the one with the higher term wins."""
     names = {hex_id(row.node): row.name for row in topology.nodes}
     claims = sorted((one for reply in told.values() for one in reply.groups if _is_led(one)), key=lambda one: one.term)
     led = {
@@ -79,7 +79,7 @@ def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]
 
 
 def _is_led(group: pb.GroupInfo) -> bool:
-    """Only the leader itself calls a member so."""
+    """Returns whether the report comes from the leader, which alone marks a member as the leader."""
     return any(member.state == "leader" for member in group.members)
 
 

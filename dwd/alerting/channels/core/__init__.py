@@ -1,1 +1,1 @@
-"""What is sent through channels and what their answers mean. Nothing here does I/O."""
+"""Builds the requests to channels and interprets their responses, without I/O."""

@@ -32,7 +32,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Genie:
-    """What only OpsGenie has. `priorities` run from "P1" to "P5", by the lower-case name of a severity."""
+    """The options specific to OpsGenie. `priorities` maps lower-case severity names to "P1" through "P5"."""
 
     teams: tuple[str, ...] = ()
     schedules: tuple[str, ...] = ()

@@ -1,6 +1,6 @@
-"""The words of a notification, which all channels share, and how they are cut to a limit.
+"""Builds the notification text that all channels share, and truncates it to a limit.
 
-Hazard: labels hold names that users chose. Whatever comes from here is plain text, which the channel must escape.
+Hazard: labels contain names that users chose. This module returns plain text, which the channel must escape.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def headline(notification: Notification) -> str:
 
 
 def command_of(notification: Notification) -> str:
-    """Returns the command that helps, unless there is nothing left to help."""
+    """Returns the suggested command, unless it is no longer needed."""
     return "" if notification.action is Action.RESOLVE else notification.command
 
 
@@ -74,7 +74,7 @@ def details_without_files(notification: Notification) -> str:
 
 
 def alert_lines(notification: Notification) -> list[str]:
-    """Returns a line for each of the first alerts. Their number comes first, so that no cut hides it."""
+    """Returns a line for each of the first alerts. Their count comes first, so that truncation cannot hide it."""
     total, shown = len(notification.alerts) + notification.alerts_left_out, notification.alerts[:ALERTS_SHOWN]
     count = [f"{counted(total, 'alert')}:"] if total > 1 else []
     rest = [f"and {total - len(shown):,} more: dwctl alert list"] if total > len(shown) else []
@@ -82,7 +82,7 @@ def alert_lines(notification: Notification) -> list[str]:
 
 
 def origin(notification: Notification) -> str:
-    """Returns the line that says which cluster spoke, and when."""
+    """Returns the line that says which cluster sent the notification, and when."""
     return f"dwd cluster {one_line(notification.cluster)}, {format_time(notification.at_unix_ms)}"
 
 

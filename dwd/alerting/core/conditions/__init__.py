@@ -1,1 +1,1 @@
-"""The kinds of conditions. Each says what it needs to read, and judges what was read."""
+"""Implements the kinds of conditions. Each declares its queries, and evaluates their results."""

@@ -1,6 +1,6 @@
-"""What all conditions share: what they read, and the three answers that they can give.
+"""Defines what all conditions share: their inputs, and their three possible states.
 
-Invariant: a number that is missing never counts as a good one. Whatever it could hide is `UNKNOWN`.
+Invariant: a missing value never counts as a good one. Whatever it could hide is `UNKNOWN`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Instance:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Doubt:
-    """Why the things that have these labels could not be judged. Without labels it is about all things."""
+    """Why the instances with these labels could not be evaluated. Without labels it applies to all instances."""
 
     reason: str
     labels: Labels = ()
@@ -40,7 +40,7 @@ class Doubt:
 
 @dataclass(frozen=True, kw_only=True)
 class Findings:
-    """What a condition found. A thing that is neither named nor doubted does not exist any more, and so is clear."""
+    """The result of a condition. An instance that no field covers no longer exists, and so is clear."""
 
     instances: tuple[Instance, ...] = ()
     clear: frozenset[Labels] = frozenset()

@@ -1,1 +1,1 @@
-"""What the engine decides, without any I/O: a ledger and judgements go in, and a changed ledger comes out."""
+"""Computes the engine's next state from its current state and the rule results, without I/O."""

@@ -1,4 +1,4 @@
-"""Puts what became of alerts into the cluster's history of events."""
+"""Records changes of alerts as cluster events."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from dwd.meta.core.control.events import commands as events
 from dwd.meta.core.control.events.table import SUBJECTS_MAX, is_subject
 
 APART_MAX = 5
-"""More alerts than this that change at once make one event."""
+"""If more alerts than this change at once, they share one event."""
 CAUSE_MS = 15 * 60 * 1000
 _SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
-"""The kinds of subjects by the labels that name them, the most telling first."""
+"""Maps labels to the kinds of event subjects, the most specific first."""
 _TROUBLES = ("node.down", "device.failed", "job.failed")
 """The kinds of events that cause alerts."""
 
@@ -27,7 +27,7 @@ def tell(draft: Draft, kind: str, text: str, *, by: str = "", warning: bool = Fa
 
 
 def tell_states(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, Rule], *, by: str = "") -> None:
-    """Says of each alert that it has reached its state."""
+    """Records that each alert has entered its current state."""
     for state in (State.FIRING, State.ACKNOWLEDGED, State.RESOLVED):
         same = [alert for alert in alerts if alert.state is state]
         for some in [same] if len(same) > APART_MAX else [[alert] for alert in same]:
@@ -35,14 +35,14 @@ def tell_states(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, Rule]
 
 
 def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
-    """Returns the alert in a few words. One of a rule that exists no more has only its labels to go by."""
+    """Summarizes the alert. If its rule no longer exists, only its labels are used."""
     if rule := rules.get(alert.rule):
         return rule.summary_of(alert.labels)
     return " ".join((alert.rule, *(f"{name}={value}" for name, value in alert.labels)))
 
 
 def things(alert: Alert) -> Iterator[str]:
-    """Yields the subjects of events that its labels name."""
+    """Yields the event subjects that the alert's labels name."""
     labels = dict(alert.labels)
     return filter(is_subject, (f"{kind}/{labels[name]}" for name, kind in _SUBJECTS.items() if labels.get(name)))
 

@@ -36,7 +36,7 @@ PIECE = 100
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scene:
-    """What the engine decides by, beside its ledger."""
+    """The inputs to the engine's decisions, other than its own state."""
 
     cluster: str
     """Its name."""

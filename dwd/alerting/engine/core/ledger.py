@@ -1,4 +1,4 @@
-"""The whole state of the engine as one value, and the draft in which a change of it is made."""
+"""Defines the alert engine's whole state as one value, and the draft in which it is changed."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.meta.core.control.events.commands import RecordEvent
 
 JUMP_MS = 2_000
-"""A wall clock that differs by more than this from the time that has passed has jumped."""
+"""The wall clock has jumped if it differs from the elapsed time by more than this."""
 CHANGE_BYTES = 600 * 1024
 """A round stops once it has written about this much, and the next one goes on. A command holds 1 MiB."""
 RESERVE_BYTES = 200 * 1024
@@ -20,13 +20,13 @@ RESERVE_BYTES = 200 * 1024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ledger:
-    """It holds what is open. Resolved alerts and the bodies of messages are only written, and read on demand."""
+    """Holds everything that is open. Resolved alerts and message bodies are stored apart, and read on demand."""
 
     head: Head = field(default_factory=Head)
     alerts: Mapping[AlertKey, Alert] = field(default_factory=dict)
     incidents: Mapping[int, Incident] = field(default_factory=dict)
     deliveries: Mapping[int, Delivery] = field(default_factory=dict)
-    """In the order of their numbers."""
+    """The deliveries, ordered by number."""
     silences: Mapping[int, Silence] = field(default_factory=dict)
     policies: Mapping[str, Policy] = field(default_factory=dict)
     tunings: Mapping[str, Tuning] = field(default_factory=dict)
@@ -39,7 +39,7 @@ class Ledger:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tenure:
-    """The time for which one leader evaluates. Within it, steady time goes by that node's monotonic clock alone."""
+    """The period in which one leader evaluates. Within it, steady time follows only that node's monotonic clock."""
 
     token: str
     ahead_ms: int
@@ -53,7 +53,7 @@ class Tenure:
 
 
 class Draft:
-    """A ledger that is being changed at one moment. All of it is written, or nothing."""
+    """A change to the engine's state at one moment. It is written atomically."""
 
     def __init__(self, ledger: Ledger, unix_ms: int, tenure: Tenure | None = None) -> None:
         self.head, self.unix_ms, self.steady_ms = ledger.head, unix_ms, ledger.steady_ms(unix_ms)

@@ -1,6 +1,6 @@
-"""Why nobody is told of an alert: a silence, a maintenance, or another alert that says more.
+"""Decides whether an alert is muted by a silence, by maintenance, or by another alert that inhibits it.
 
-A muted alert still goes through its states, and is listed. It is sent as soon as nothing mutes it any more.
+A muted alert still changes state, and is listed. It is sent as soon as nothing mutes it.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SILENCES_MAX = 100
 LASTS_MS_MAX = 90 * DAY_MS
 AHEAD_MS_MAX = 366 * DAY_MS
 ENDED_KEPT_MS = DAY_MS
-"""A maintenance window stays so long after its end, for those who account for it."""
+"""How long a maintenance window is kept after its end, so that it can be accounted for."""
 
 
 class Muting:
@@ -99,7 +99,7 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
 
 
 def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
-    """Raises NotFound, InvalidArgument."""
+    """Ends a silence and returns it. Raises NotFound, InvalidArgument."""
     silence = draft.silences.get(number_of(name, "s", "a silence"))
     if silence is None or silence.ends_unix_ms <= draft.unix_ms:
         raise NotFound("silence.not_found", f"there is no silence {name}", hint="see `dwctl alert silence list`")

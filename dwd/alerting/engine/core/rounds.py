@@ -1,4 +1,4 @@
-"""One round of the evaluating leader: judgements move alerts, and alerts become messages, in one change."""
+"""Runs one evaluation round as a single change: rule results update alerts, and alerts produce messages."""
 
 from __future__ import annotations
 

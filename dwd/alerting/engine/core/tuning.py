@@ -1,4 +1,4 @@
-"""Rules as operators have changed them."""
+"""Applies operators' overrides to the built-in rules."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ def tuned(rule: Rule, tuning: Tuning | None) -> Rule:
 
 
 def in_force(shipped: Mapping[str, Rule], tunings: Mapping[str, Tuning]) -> dict[str, Rule]:
-    """Returns the rules that are not disabled, with their figures."""
+    """Returns the enabled rules, with their overrides applied."""
     disabled = {name for name, tuning in tunings.items() if tuning.disabled}
     return {name: tuned(rule, tunings.get(name)) for name, rule in shipped.items() if name not in disabled}
 
 
 def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
-    """Raises NotFound."""
+    """Returns the built-in rule of that name. Raises NotFound."""
     if (name := spelled_as(name, shipped)) in shipped:
         return shipped[name]
     close = get_close_matches(name[:64], shipped, n=1)
@@ -45,7 +45,7 @@ def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
 
 
 def tune(draft: Draft, rule: Rule, change: Tuning, *, reset: bool) -> None:
-    """Lays what `change` says over the earlier changes, or over none. Raises InvalidArgument."""
+    """Merges `change` into the rule's override, or replaces the override with `reset`. Raises InvalidArgument."""
     if not all(0 <= (seconds or 0) <= SECONDS_MAX for seconds in (change.for_seconds, change.clear_seconds)):
         raise InvalidArgument("alert.tuning", "a rule waits 7 days at most", hint="give a shorter time")
     if change.threshold is not None and (rule.threshold is None or not math.isfinite(change.threshold)):

@@ -1,4 +1,4 @@
-"""What the engine keeps in control.
+"""Defines the records that the engine stores in the control group.
 
 There are two kinds of time. Fields that end in `unix_ms` are for people and for the calendar. Fields that end in
 `steady_ms` are for timers: steady time is the wall clock plus an offset that takes its jumps out (`Head.offset_ms`).
@@ -191,7 +191,7 @@ class Policy:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tuning:
-    """What operators changed of a rule. None stands for what was shipped."""
+    """An operator's changes to a rule. None keeps the built-in value."""
 
     rule: str
     by: str = ""

@@ -1,1 +1,1 @@
-"""The values of drills, and how they are judged."""
+"""Defines the specs and reports of drills, and decides whether a drill passed."""

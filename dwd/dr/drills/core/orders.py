@@ -1,4 +1,4 @@
-"""The scenarios with their default objectives, and the arguments of the job `drill.run`."""
+"""Lists the scenarios with their default objectives, and parses the arguments of the job `drill.run`."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ OFFERS: Mapping[str, Offer] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Order:
-    """One drill as it was asked for."""
+    """The parsed arguments of one drill."""
 
     scenario: str
     rto_seconds: int
@@ -56,7 +56,7 @@ class Order:
 
 
 def offer_of(scenario: str) -> Offer:
-    """Raises NotFound."""
+    """Returns the description of a scenario. Raises NotFound."""
     if scenario not in OFFERS:
         hint = f"there are: {', '.join(OFFERS)}"
         raise NotFound("drill.no_such_scenario", f"there is no scenario {scenario[:64]!r}", hint=hint)

@@ -1,1 +1,1 @@
-"""Reports as files: JSON, HTML and PDF."""
+"""Renders drill reports as JSON, HTML and PDF files."""

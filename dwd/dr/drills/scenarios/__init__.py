@@ -1,1 +1,1 @@
-"""The disasters that can be rehearsed."""
+"""Implements the disasters that a drill can simulate."""

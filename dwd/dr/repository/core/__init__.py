@@ -1,1 +1,1 @@
-"""The formats of a repository, and what follows from them without any I/O."""
+"""Defines the file formats of a repository, without I/O."""

@@ -1,1 +1,1 @@
-"""The places where a repository can lie: a directory, or a bucket of any S3 server."""
+"""Implements the storage backends of a repository: a directory, or a bucket on any S3 server."""

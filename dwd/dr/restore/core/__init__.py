@@ -1,1 +1,1 @@
-"""What a restore is asked for, which versions that means, and how they are compared."""
+"""Parses a restore's arguments, selects the versions to restore, and compares versions."""

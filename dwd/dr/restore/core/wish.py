@@ -1,4 +1,4 @@
-"""Reads the arguments of a restore."""
+"""Parses the arguments of a restore."""
 
 from __future__ import annotations
 
@@ -43,22 +43,22 @@ class Wish:
     versions: Which
     overwrite: bool
     accounts: bool
-    """Users, access keys, tokens and the cluster's settings come back too."""
+    """Also restores users, access keys, tokens and cluster settings."""
     connect: bool
-    """So do remotes and the documents that make a bucket act by itself, and paused channels and sinks are resumed."""
+    """Also restores remotes and the documents that automate a bucket, and resumes paused channels and sinks."""
     instant: bool
     """Buckets that exist already read through to the repository too."""
     fresh: bool
-    """Unfinished attempts at the same restore do not count, so what clients deleted since them comes back."""
+    """Ignores unfinished attempts at the same restore, so objects that clients deleted since then are restored."""
     drill: bool
-    """Only this cluster's own keys get access: no saved key, token, rule on access or framework comes back."""
+    """Gives access only to this cluster's own keys: no saved key, token, access rule or framework is restored."""
 
     @property
     def is_of_latest(self) -> bool:
         return self.at is None and not self.backup
 
     def is_like(self, other: Wish) -> bool:
-        """Returns whether both bring the same state to the same place."""
+        """Returns whether both restore the same state to the same destination."""
         return all(
             getattr(self, name) == getattr(other, name)
             for name in ("repo", "backup", "at", "policy", "scope", "target")
@@ -76,7 +76,7 @@ class Wish:
 
 
 def parse_wish(arguments: Mapping[str, str]) -> Wish:
-    """Raises InvalidArgument."""
+    """Parses a job's arguments. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS}):
         raise _wrong(f"a restore takes no {unknown[0][:40]!r}")
     said = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)

@@ -1,1 +1,1 @@
-"""The language of runbooks and its interpreter, without I/O."""
+"""Implements the runbook language and its interpreter, without I/O."""

@@ -1,4 +1,4 @@
-"""Lets whoever waits for an evaluation slow it down, or end it."""
+"""Provides the hook through which a caller throttles or cancels an evaluation."""
 
 from __future__ import annotations
 
@@ -6,4 +6,4 @@ from collections.abc import Callable
 from contextvars import ContextVar
 
 BREATH = ContextVar[Callable[[], None]]("breath", default=lambda: None)
-"""Is called about every millisecond of an evaluation."""
+"""An evaluation calls this about once a millisecond."""

@@ -1,1 +1,1 @@
-"""Decides what is kept, without any I/O."""
+"""Decides which backups are retained, without I/O."""

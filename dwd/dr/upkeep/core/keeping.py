@@ -1,8 +1,8 @@
-"""Applies a retention to the backups of one policy.
+"""Decides which backups of one policy its retention rules keep.
 
 Invariants:
 * the newest backup is kept with its archive, because the next run builds on both;
-* rules count periods that have a backup, so a time without backups expires none of those that they keep.
+* rules count only periods that have a backup, so a pause in backups expires none of those that they keep.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.dr.core.retention import Retention
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Keeping:
-    """`reasons` has every backup that stays. The archive stays behind the `bases` among them."""
+    """`reasons` lists every backup that is kept. Those in `bases` also keep the archive that follows them."""
 
     reasons: Mapping[int, tuple[str, ...]]
     bases: frozenset[int]
@@ -31,9 +31,9 @@ def keeping(
     pinned: Mapping[int, str],
     automatic: Collection[int] = (),
 ) -> Keeping:
-    """Decides on backups, given as numbers with their Unix ms. Those in `pinned` stay for the reason given there.
+    """Selects the backups to keep, given as numbers with their Unix ms. `pinned` ones stay for the reason given.
 
-    The rules that count backups or periods pass over the `automatic` ones.
+    The rules that count backups or periods skip the `automatic` ones.
     """
     order = sorted(cuts, key=lambda number: (cuts[number], number), reverse=True)
     newest = [order[0], max(order)] if order else []

@@ -1,1 +1,1 @@
-"""The decisions of an upgrade of regions, without I/O."""
+"""Makes the decisions of a regional rollout, without I/O."""

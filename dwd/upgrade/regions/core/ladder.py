@@ -1,9 +1,9 @@
-"""Decides when a region that was upgraded gets more of its clients back.
+"""Decides when an upgraded region gets more of its traffic back.
 
     0 -> 5 -> 10 -> 25 -> 50 -> 75 -> 100 % -> done
 
-Each weight is held for a while, and some need an approval. A missed SLO sends the region back to 0 at once, and voids
-all approvals. Only an operator starts the climb again.
+Each weight is held for a while, and some need an approval. A missed SLO resets the region to 0 at once, and voids all
+approvals. Only an operator restarts the ramp.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from dwd.upgrade.regions.core.values import FULL, RUNGS, Approval, Itinerary, Le
 
 
 def climbed(leg: Leg, progress: RegionProgress, *, hold_ms: int, gates: Collection[int], in_step: bool) -> Leg:
-    """Returns the leg after one look. `in_step` says that the region has what the others took."""
+    """Returns the region's step after one poll. `in_step` means that it has replicated the other regions' writes."""
     if progress.percent != leg.percent:
         return leg
     if leg.percent and progress.misses:
@@ -33,7 +33,7 @@ def climbed(leg: Leg, progress: RegionProgress, *, hold_ms: int, gates: Collecti
 
 
 def approved(itinerary: Itinerary, region: str, approval: Approval) -> Itinerary:
-    """Approves the weight that is awaited. Repeating that changes nothing. Raises Conflict for any other."""
+    """Approves the weight that awaits approval. It is idempotent, and raises Conflict for any other weight."""
     leg = next((one for one in itinerary.legs if one.region == region), None)
     if leg is not None and approval.percent in {one.percent for one in leg.approvals}:
         return itinerary

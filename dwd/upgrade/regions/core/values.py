@@ -1,4 +1,4 @@
-"""An upgrade of regions as control keeps it: in the region that runs it, and in each that it upgrades.
+"""Defines the stored state of a regional rollout, in the region that runs it and in each one that it upgrades.
 
 Hazard: these are records (`dwd.meta.records`), which daemons of two releases read. They may only gain fields.
 """
@@ -25,7 +25,7 @@ class LegStage(StrEnum):
     """Its clients are sent to the other regions."""
     UPGRADING = "upgrading"
     RETURNING = "returning"
-    """It gets its clients back, rung by rung."""
+    """Its traffic is ramping back up."""
     DONE = "done"
     FAILED = "failed"
 
@@ -57,7 +57,7 @@ class Leg:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Itinerary:
-    """One upgrade of regions. The legs are in their order."""
+    """One upgrade of several regions. `legs` has a step for each region, in upgrade order."""
 
     job: int
     target: str

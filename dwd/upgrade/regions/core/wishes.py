@@ -1,8 +1,8 @@
-"""The arguments of the job "upgrade.regions". It also takes those of "upgrade.roll", and passes them to each region.
+"""Parses the arguments of the job "upgrade.regions". It also takes those of "upgrade.roll", for each region.
 
-regions   their names in the order of their turns, with commas between them; default: all
+regions   comma-separated names, in upgrade order; default: all
 hold      seconds for which each weight is held
-approve   the weights that need an approval, with commas between them, or "none"
+approve   comma-separated weights that need an approval, or "none"
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ class Wishes:
     roll: tuple[JobArgument, ...]
 
     def turns(self, federation: Federation) -> list[Region]:
-        """Unless they are named, witnesses go first and the own region last. Raises NotFound."""
+        """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
         if self.regions:
             return [federation.charter.named(name) for name in self.regions]
         return [*sorted(federation.others(), key=lambda one: (not one.witness, one.name)), federation.own]
 
 
 def wishes_of(arguments: Mapping[str, str]) -> Wishes:
-    """Raises InvalidArgument."""
+    """Parses a job's arguments. Raises InvalidArgument."""
     roll = {name: value for name, value in arguments.items() if name not in _OWN}
     order = order_of(roll)
     if order.canary:

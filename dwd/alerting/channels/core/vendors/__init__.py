@@ -1,1 +1,1 @@
-"""The request that each vendor wants for a notification, within its limits and with its markup escaped."""
+"""Formats a notification for each vendor, within its size limits and with its markup escaped."""

@@ -1,4 +1,4 @@
-"""A notification as an e-mail: plain text and its attachments. The messages of one incident form one thread.
+"""Formats a notification as a plain-text e-mail with attachments. The messages of one incident form one thread.
 
 Source: RFC 5322, 3.6.4 (identification fields); RFC 3834 (automatic messages).
 """
@@ -22,7 +22,7 @@ _POLICY = SMTP.clone(cte_type="7bit")
 
 
 def letter(mail: Mail, notification: Notification) -> bytes:
-    """Returns the message in seven bits, which every server takes."""
+    """Returns the message in a 7-bit encoding, which every server accepts."""
 
     def message_id(kind: str, name: str) -> str:
         digest = hashlib.sha256(f"{notification.cluster}/{name}".encode(errors="replace")).hexdigest()
