@@ -223,8 +223,8 @@ history: $(READY) ## check linearizability under faults (MINUTES, SEED)
 	$(PY) -m tests.history.run --minutes $(MINUTES) $(if $(filter file,$(origin SEED)),,--seed $(SEED))
 
 fuzz: $(READY) ## fuzz S3, then the RPC between nodes (MINUTES, SEED)
-	$(PY) -m tests.property.gateway.fuzz --minutes $(MINUTES) $(if $(filter file,$(origin SEED)),,--seed $(SEED))
-	$(PY) -m tests.property.rpc.fuzz --minutes $(MINUTES) $(if $(filter file,$(origin SEED)),,--seed $(SEED))
+	$(PY) -m tests.property.api.s3.fuzz --minutes $(MINUTES) $(if $(filter file,$(origin SEED)),,--seed $(SEED))
+	$(PY) -m tests.property.net.rpc.fuzz --minutes $(MINUTES) $(if $(filter file,$(origin SEED)),,--seed $(SEED))
 
 EXAMPLES ?= 25
 fuzz-rest: $(S3_READY) ## fuzz the REST API with schemathesis (EXAMPLES, SEED)

@@ -1,1 +1,3 @@
-"""dwctl: the command line that operates a dwd cluster. A command enters at `main`, which loads it from `commands`."""
+"""dwctl: the command line that operates a dwd cluster."""
+
+import dwd  # noqa: F401 - it installs the finder of former module paths

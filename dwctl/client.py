@@ -12,11 +12,11 @@ from typing import Any, TypeVar
 import grpc
 
 from dwctl.context import ClusterContext
+from dwctl.credentials import load_credentials, read_authority, read_token
 from dwctl.dial import Dial
 from dwctl.dry_run import withhold
 from dwctl.invocation import current
 from dwctl.output import chosen_output
-from dwctl.papers import load_papers, read_authority, read_token
 from dwctl.releases import is_before, mismatch, unknown_call
 from dwctl.services import Services
 from dwctl.trust import learn_authorities
@@ -85,14 +85,14 @@ class AdminClient(Services):
 
 @contextmanager
 def connect(context: ClusterContext, since: str = "") -> Iterator[AdminClient]:
-    """A client on the first of the cluster's nodes that answers. Raises what `load_papers` does, Unavailable where no
-    node answers, and Unauthenticated or InvalidArgument where it is found that none will.
+    """A client on the first of the cluster's nodes that answers. Raises what `load_credentials` does, Unavailable where
+    no node answers, and Unauthenticated or InvalidArgument where it is found that none will.
 
     It passes over nodes whose release is before `since`.
     """
     papers = None
     if context.token is None:
-        papers = load_papers(context)
+        papers = load_credentials(context)
         credentials = grpc.ssl_channel_credentials(
             root_certificates=papers.authority, private_key=papers.key, certificate_chain=papers.certificate
         )

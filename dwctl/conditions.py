@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from dwctl.session import STATUS_SECONDS, cluster_status
-from dwctl.upgrades.finding import upgrade_status
+from dwctl.upgrades.discovery import upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.quantities import parse_duration, plain_duration
 from dwd.base.units import format_duration

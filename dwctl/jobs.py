@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.invocation import current
-from dwctl.job_display import Seen, Show, display
 from dwctl.output import Output, confirm
 from dwctl.plans import HASH_CHARS_SHOWN, Agreed, agreed_to, ask_plan, changed, plan_lines, plan_seconds, read_agreed
 from dwctl.session import as_document, output
+from dwctl.views.job_display import Seen, Show, display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ def start_job(
 
 def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
     """Returns the arguments as jobs keep them, and says how an instant was read. Raises InvalidArgument."""
-    from dwctl.papers import now_unix_ms
+    from dwctl.credentials import now_unix_ms
     from dwd.base.instants import interpretation
     from dwd.base.job_arguments import normalized
 

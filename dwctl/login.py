@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext, read_cluster
+from dwctl.credentials import read_authority
 from dwctl.files import write_whole
-from dwctl.papers import read_authority
 from dwctl.session import connected
 from dwd.base.errors import AlreadyExists, StorageFailed
 

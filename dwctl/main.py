@@ -15,7 +15,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.cmdline.running import run
+from dwctl.cmdline.dispatch import run
 from dwctl.commands import completion
 from dwctl.output import Output, print_exact, print_line
 from dwd.base.errors import DwError
@@ -29,64 +29,85 @@ PIPE_CLOSED = 141
 COLLECT_AFTER_OBJECTS = 100_000
 """A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
 GROUPS = {
-    "cluster": ("dwctl.commands.cluster", "The cluster as a whole: status, tier, verify, recover."),
-    "node": ("dwctl.commands.node", "Nodes: list, show, let in, maintenance, drain, replace, remove."),
-    "device": ("dwctl.commands.device", "Devices: list, show, drain, undrain, retire."),
-    "topology": ("dwctl.commands.topology", "Failure domains and what is survived: tree, goals, autopilot."),
-    "layout": ("dwctl.commands.layout", "Which devices hold what: show, plan, apply, revert, auto."),
-    "heal": ("dwctl.commands.heal", "Repair and rebalance: status, list, retry, pace."),
-    "scrub": ("dwctl.commands.scrub", "Verifying what is stored: start, status, period."),
-    "alert": ("dwctl.commands.alert.verbs", "What is wrong, and who is told: list, ack, silence, channels."),
-    "incident": ("dwctl.commands.incident", "What went wrong, and its time line: open, update, close, list, show."),
-    "slo": ("dwctl.commands.slo", "Objectives and error budgets: status, explain, report, apply."),
+    "cluster": ("dwctl.commands.cluster.verbs", "The cluster as a whole: status, tier, verify, recover."),
+    "node": ("dwctl.commands.node.verbs", "Nodes: list, show, let in, maintenance, drain, replace, remove."),
+    "device": ("dwctl.commands.blocks.device", "Devices: list, show, drain, undrain, retire."),
+    "topology": ("dwctl.commands.cluster.topology", "Failure domains and what is survived: tree, goals, autopilot."),
+    "layout": ("dwctl.commands.blocks.layout", "Which devices hold what: show, plan, apply, revert, auto."),
+    "heal": ("dwctl.commands.blocks.heal", "Repair and rebalance: status, list, retry, pace."),
+    "scrub": ("dwctl.commands.blocks.scrub", "Verifying what is stored: start, status, period."),
+    "alert": (
+        "dwctl.commands.features.alerting.verbs",
+        "What is wrong, and who is told: list, ack, silence, channels.",
+    ),
+    "incident": (
+        "dwctl.commands.features.compliance.incident",
+        "What went wrong, and its time line: open, update, close, list, show.",
+    ),
+    "slo": ("dwctl.commands.features.slo", "Objectives and error budgets: status, explain, report, apply."),
     "compliance": (
-        "dwctl.commands.compliance.verbs",
+        "dwctl.commands.features.compliance.verbs",
         "HIPAA, PCI-DSS, SOC 2, ISO 27001: enable, status, test, report.",
     ),
-    "job": ("dwctl.commands.job", "Long work: list, start, show, watch, cancel, pause, resume."),
-    "upgrade": ("dwctl.commands.upgrade.verbs", "Another release, and back: plan, start, status, rollback, finalize."),
-    "raft": ("dwctl.commands.raft", "The consensus groups: status, member, transfer, compact."),
-    "shard": ("dwctl.commands.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),
-    "bucket": ("dwctl.commands.bucket", "Buckets: create, list, show, change, empty, delete."),
-    "access": ("dwctl.commands.access", "Who may do what with buckets and objects: explain, show, new-buckets."),
-    "profile": ("dwctl.commands.profile", "How data survives losses: profiles, and which is chosen."),
-    "object": ("dwctl.commands.object_", "Objects: put, get, list, stat, cp, delete."),
-    "sql": ("dwctl.commands.sql.verbs", "Read-only SQL over objects and the cluster: query, table, history, usage."),
-    "lifecycle": ("dwctl.commands.lifecycle", "Lifecycle rules of buckets: show, set-day."),
-    "region": ("dwctl.commands.region", "Regions: found a federation, join it, change it."),
-    "failover": ("dwctl.commands.failover", "Fail over a leader, a node, a zone or a region, and back."),
-    "drill": ("dwctl.commands.dr.drill", "Rehearse disasters, and measure the recovery."),
-    "geo": ("dwctl.commands.geo", "Replication between regions: watch it, prove it, steer it."),
-    "backup": ("dwctl.commands.dr.backup", "Backups: repositories, policies, runs, verification."),
-    "runbook": ("dwctl.commands.dr.runbook", "Rehearse and run procedures, with approvals and undo."),
-    "remote": ("dwctl.commands.remote", "Other S3 servers: add, list, remove."),
-    "storage-class": ("dwctl.commands.storage_class", "Storage classes of S3: list, set."),
-    "user": ("dwctl.commands.user", "Users of the object API: create, list, enable, disable, delete."),
-    "key": ("dwctl.commands.key", "Access keys for S3: create, enable, disable, delete."),
-    "keyring": ("dwctl.commands.keyring", "Keys of data at rest: status, rotate, named keys, defaults."),
-    "operator": ("dwctl.commands.operator", "Operators and their certificates: add, list, show, renew, revoke."),
-    "token": ("dwctl.commands.token", "Tokens of the REST API: create, list, show, revoke."),
-    "security": ("dwctl.commands.security.verbs", "Attacks and weaknesses: status, events, lockouts, scan, siem."),
-    "audit": ("dwctl.commands.audit.verbs", "Who did what: query, tail, export, verify, prove, anchor."),
-    "worker": ("dwctl.commands.worker", "Background work (repair, collection, layout): list, set, gateways."),
-    "settings": ("dwctl.commands.settings.verbs", "Settings of the cluster: list, set, explain, history, rollback."),
-    "config": ("dwctl.commands.config", "What the nodes' own files say: show."),
-    "metrics": ("dwctl.metrics.verbs", "What the nodes have measured: list, query, graph."),
-    "debug": ("dwctl.commands.diagnosis.debug", "Finding the cause: bundle, perf."),
-    "validate": ("dwctl.commands.validate", "What is accepted from outside: explain, test."),
+    "job": ("dwctl.commands.meta.job", "Long work: list, start, show, watch, cancel, pause, resume."),
+    "upgrade": (
+        "dwctl.commands.features.upgrade.verbs",
+        "Another release, and back: plan, start, status, rollback, finalize.",
+    ),
+    "raft": ("dwctl.commands.raft.verbs", "The consensus groups: status, member, transfer, compact."),
+    "shard": ("dwctl.commands.cluster.shard.verbs", "Ranges of keys: load, hot keys, forecast, split, merge, move."),
+    "bucket": ("dwctl.commands.objects.bucket", "Buckets: create, list, show, change, empty, delete."),
+    "access": (
+        "dwctl.commands.objects.access",
+        "Who may do what with buckets and objects: explain, show, new-buckets.",
+    ),
+    "profile": ("dwctl.commands.blocks.profile", "How data survives losses: profiles, and which is chosen."),
+    "object": ("dwctl.commands.objects.object_", "Objects: put, get, list, stat, cp, delete."),
+    "sql": (
+        "dwctl.commands.features.sql.verbs",
+        "Read-only SQL over objects and the cluster: query, table, history, usage.",
+    ),
+    "lifecycle": ("dwctl.commands.objects.lifecycle", "Lifecycle rules of buckets: show, set-day."),
+    "region": ("dwctl.commands.regions.region", "Regions: found a federation, join it, change it."),
+    "failover": ("dwctl.commands.regions.failover", "Fail over a leader, a node, a zone or a region, and back."),
+    "drill": ("dwctl.commands.features.drills", "Rehearse disasters, and measure the recovery."),
+    "geo": ("dwctl.commands.regions.geo", "Replication between regions: watch it, prove it, steer it."),
+    "backup": ("dwctl.commands.features.backup.backup", "Backups: repositories, policies, runs, verification."),
+    "runbook": ("dwctl.commands.features.runbooks", "Rehearse and run procedures, with approvals and undo."),
+    "remote": ("dwctl.commands.objects.remote", "Other S3 servers: add, list, remove."),
+    "storage-class": ("dwctl.commands.objects.storage_class", "Storage classes of S3: list, set."),
+    "user": ("dwctl.commands.objects.user", "Users of the object API: create, list, enable, disable, delete."),
+    "key": ("dwctl.commands.objects.key", "Access keys for S3: create, enable, disable, delete."),
+    "keyring": ("dwctl.commands.net.keyring", "Keys of data at rest: status, rotate, named keys, defaults."),
+    "operator": ("dwctl.commands.api.operator", "Operators and their certificates: add, list, show, renew, revoke."),
+    "token": ("dwctl.commands.api.token", "Tokens of the REST API: create, list, show, revoke."),
+    "security": (
+        "dwctl.commands.features.intrusion.verbs",
+        "Attacks and weaknesses: status, events, lockouts, scan, siem.",
+    ),
+    "audit": ("dwctl.commands.features.audit.verbs", "Who did what: query, tail, export, verify, prove, anchor."),
+    "worker": ("dwctl.commands.node.worker", "Background work (repair, collection, layout): list, set, gateways."),
+    "settings": (
+        "dwctl.commands.cluster.settings.verbs",
+        "Settings of the cluster: list, set, explain, history, rollback.",
+    ),
+    "config": ("dwctl.commands.node.config", "What the nodes' own files say: show."),
+    "metrics": ("dwctl.commands.features.metrics.verbs", "What the nodes have measured: list, query, graph."),
+    "debug": ("dwctl.commands.features.diagnosis.debug", "Finding the cause: bundle, perf."),
+    "validate": ("dwctl.commands.api.validate", "What is accepted from outside: explain, test."),
     "context": ("dwctl.commands.context", "Which cluster dwctl talks to: list, use, login, show, find, forget, trust."),
     "dev": ("dwctl.dev.commands", "A development cluster on this machine: run it, watch it, break it."),
 }
 """The module whose `app` is each group of verbs, and what the group is for, in the order of the help."""
 VERBS = {
-    "status": "dwctl.commands.cluster",
-    "top": "dwctl.commands.diagnosis.top",
-    "console": "dwctl.commands.console",
-    "doctor": "dwctl.commands.diagnosis.doctor",
-    "events": "dwctl.commands.events",
-    "why": "dwctl.commands.why",
-    "wait": "dwctl.commands.wait",
-    "restore": "dwctl.commands.dr.restore",
+    "status": "dwctl.commands.cluster.verbs",
+    "top": "dwctl.commands.features.diagnosis.top",
+    "console": "dwctl.commands.api.console",
+    "doctor": "dwctl.commands.features.diagnosis.doctor",
+    "events": "dwctl.commands.cluster.events",
+    "why": "dwctl.commands.features.diagnosis.why",
+    "wait": "dwctl.commands.cluster.wait",
+    "restore": "dwctl.commands.features.backup.restore",
     "completion": "dwctl.commands.completion",
 }
 """The verbs that have no noun. The module of each has a function of that name, and an EXAMPLE."""
@@ -162,7 +183,7 @@ def _run(words: list[str]) -> int:
 
 
 def _complete(words: list[str]) -> int:
-    from dwctl.cmdline.completing import completions
+    from dwctl.cmdline.completer import completions
 
     for line in completions(command_tree, words):
         print_exact(line)

@@ -184,7 +184,7 @@ def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
 
 def print_csv(records: str) -> None:
     """Prints whole records with their line ends. They are guarded for spreadsheets, unless raw CSV was asked for."""
-    from dwd.base.spreadsheets import guarded_csv
+    from dwd.base.formats.spreadsheets import guarded_csv
 
     print_exact(records if current().raw_csv else guarded_csv(records), end="")
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum
 
-from dwctl.papers import ANEW, CLOCK, Papers, identity_of, is_issued_by, now_unix_ms
+from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
 from dwctl.text import when
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailable
 
@@ -42,7 +42,7 @@ class Trouble(IntEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Finding:
+class ProbeResult:
     """The result of probing one address. `told` completes a sentence that begins with the address."""
 
     address: str
@@ -51,7 +51,7 @@ class Finding:
     hint: str
 
 
-def explain(addresses: Sequence[str], papers: Papers) -> DwError:
+def explain(addresses: Sequence[str], papers: Credentials) -> DwError:
     """The error to report when none of `addresses` answered: the reason of each, and what to do about the worst."""
     chosen = addresses[:ADDRESSES_MAX]
     with tempfile.TemporaryDirectory(prefix="dwctl-") as folder:
@@ -63,7 +63,7 @@ def explain(addresses: Sequence[str], papers: Papers) -> DwError:
     return _report(found)
 
 
-def probe(address: str, papers: Papers, pair: str) -> Finding:
+def probe(address: str, papers: Credentials, pair: str) -> ProbeResult:
     """Look at one port; `pair` is a file with the operator's key and certificate."""
     try:
         connected = _connect(address)
@@ -89,8 +89,8 @@ def probe(address: str, papers: Papers, pair: str) -> Finding:
     return wrong or _silent(address, "answers now, and broke off the call: it may be starting, or have too much to do")
 
 
-def _silent(address: str, told: str) -> Finding:
-    return Finding(address=address, trouble=Trouble.NO_ANSWER, told=told, hint=RUNNING)
+def _silent(address: str, told: str) -> ProbeResult:
+    return ProbeResult(address=address, trouble=Trouble.NO_ANSWER, told=told, hint=RUNNING)
 
 
 def _context(pair: str) -> ssl.SSLContext:
@@ -103,14 +103,14 @@ def _context(pair: str) -> ssl.SSLContext:
     return context
 
 
-def _judge(address: str, theirs: bytes | None, papers: Papers) -> Finding | None:
+def _judge(address: str, theirs: bytes | None, papers: Credentials) -> ProbeResult | None:
     """What is wrong with the certificate the other side shows."""
     from cryptography import x509
 
     certificate = x509.load_der_x509_certificate(theirs) if theirs else None
     identity = identity_of(certificate, "node") if certificate is not None else None
     if certificate is None or identity is None:
-        return Finding(
+        return ProbeResult(
             address=address,
             trouble=Trouble.NOT_GRPC,
             told="is TLS, with a certificate that is no dwd node's",
@@ -121,7 +121,7 @@ def _judge(address: str, theirs: bytes | None, papers: Papers) -> Finding | None
         other = (
             f"cluster {cluster}" if cluster != papers.cluster_id else "an authority that this context does not trust"
         )
-        return Finding(
+        return ProbeResult(
             address=address,
             trouble=Trouble.OTHER_CLUSTER,
             told=f"is a node of {other}; the context and its certificate are of cluster {papers.cluster_id}",
@@ -138,14 +138,14 @@ def _judge(address: str, theirs: bytes | None, papers: Papers) -> Finding | None
         hint = f"see the node's log and `dwd recover-identity`; {CLOCK}"
     else:
         return None
-    return Finding(address=address, trouble=Trouble.THEIR_DATES, told=f"{told}; it is now {when(now)}", hint=hint)
+    return ProbeResult(address=address, trouble=Trouble.THEIR_DATES, told=f"{told}; it is now {when(now)}", hint=hint)
 
 
-def _refusal(address: str, error: OSError, papers: Papers) -> Finding:
+def _refusal(address: str, error: OSError, papers: Credentials) -> ProbeResult:
     """It ended the connection at the sight of ours. grpc's servers do not say why; others send an alert."""
     reason = str(getattr(error, "reason", None) or "")
     alert = f" ({reason.replace('_', ' ').lower()})" if "ALERT" in reason else ""
-    return Finding(
+    return ProbeResult(
         address=address,
         trouble=Trouble.REFUSES_US,
         told=f"ends the connection when it sees the certificate of operator {papers.name}{alert}, which is valid here "
@@ -159,7 +159,7 @@ _WRONG_PORT = (
 )
 
 
-def _not_grpc(address: str) -> Finding | None:
+def _not_grpc(address: str) -> ProbeResult | None:
     """Whether it speaks HTTP without TLS: the S3 or the admin listener, by mistake."""
     try:
         with _connect(address) as spoken, spoken.makefile("rb") as answer:
@@ -168,12 +168,12 @@ def _not_grpc(address: str) -> Finding | None:
                 return None
     except OSError:
         return None
-    return Finding(
+    return ProbeResult(
         address=address, trouble=Trouble.NOT_GRPC, told="is an HTTP server without TLS, no gRPC port", hint=_WRONG_PORT
     )
 
 
-def _report(found: Iterable[Finding]) -> DwError:
+def _report(found: Iterable[ProbeResult]) -> DwError:
     by_worst = sorted(found, key=lambda finding: finding.trouble)
     reasons = "".join(f"\n  {finding.address} {finding.told}" for finding in by_worst)
     if not by_worst:

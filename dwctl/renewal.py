@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext
+from dwctl.credentials import Credentials, now_unix_ms, read_credentials
 from dwctl.files import write_whole
-from dwctl.papers import Papers, now_unix_ms, read_papers
 from dwctl.trust import learn_authorities
 from dwd.base.crypto_policy import CURVE
 from dwd.base.errors import DwError, StorageFailed
@@ -32,7 +32,7 @@ RETRY_SECONDS = 600.0
 def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
     """Renew the certificate if two thirds of its life are over. Raises nothing."""
     try:
-        papers = read_papers(cluster)
+        papers = read_credentials(cluster)
         if not papers.is_due(now_unix_ms()) or _was_tried(cluster):
             return
         _note_try(cluster)
@@ -43,7 +43,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
 
 
 def renew(
-    client: AdminClient, cluster: ClusterContext, papers: Papers, *, seconds: float
+    client: AdminClient, cluster: ClusterContext, papers: Credentials, *, seconds: float
 ) -> operators_pb2.IssuedOperator:
     """Get a new certificate for the present key and put it in the place of the old one. Raises DwError."""
     request = client.operators_pb.RenewOperatorRequest(certificate_request=certificate_request(papers.key))

@@ -1,1 +1,7 @@
-"""dwd: the storage daemon of a cluster."""
+"""dwd: the storage daemon of a cluster. docs/architecture.md describes its packages."""
+
+import sys
+
+from dwd.base.former_paths import FormerPathFinder
+
+sys.meta_path.append(FormerPathFinder())

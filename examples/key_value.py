@@ -20,7 +20,6 @@ from typing import Self, TypeVar
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, Unavailable
 from dwd.base.exits import exit_code, report
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
-from dwd.observability import logs
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Configuration, Entry, EntryKind, Member, MemberRole, SnapshotMeta
 from dwd.raft.host.host import Host
@@ -29,6 +28,7 @@ from dwd.raft.options import HostOptions
 from dwd.raft.ports import Scan, StateHash
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.observability import logs
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.serial import ThreadLanes
 

@@ -27,14 +27,14 @@ from dwd.base.exits import exit_code, report
 from dwd.base.ids import BlockId, ClusterId, DeviceId, LayoutEpoch, NodeId, hex_id, parse_hex_id
 from dwd.base.policy import Goal, Policy
 from dwd.base.units import MIB
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.device_facts import DeviceOptions
+from dwd.blocks.devices.marker import format_device, read_marker
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.placement.core.layout import Layout, decode_layout, encode_layout
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.device import Device
-from dwd.devices.device_facts import DeviceOptions
-from dwd.devices.marker import format_device, read_marker
-from dwd.devices.service import LocalFragments
-from dwd.placement.core.layout import Layout, decode_layout, encode_layout
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import fill
 
-from dwd.alerting.core.conditions.signal import Unit
-from dwd.alerting.core.rule import Rule, filled
-from dwd.alerting.rules.table import RULES, SECTIONS
+from dwd.features.alerting.core.conditions.signal import Unit
+from dwd.features.alerting.core.rule import Rule, filled
+from dwd.features.alerting.rules.table import RULES, SECTIONS
 
 COLUMNS = 120
 HEAD = f"""\

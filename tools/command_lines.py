@@ -17,7 +17,7 @@ from typing import Any
 import typer
 
 from dwctl.cmdline import tree
-from dwctl.cmdline.running import HELP, UsageError
+from dwctl.cmdline.dispatch import HELP, UsageError
 from tools.commands import roots
 
 _START = re.compile(r"(?:^(?:\w*\$ )?|[|;&] +|\$\(|\b(?:do|until|if|then) |sudo -u dwd |/bin/)(?=dw(?:ctl|d) )")

@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from dwd.config.document import document
+from dwd.node.config.document import document
 from tools import alerts, metrics, prometheus_rules, settings, sql_tables, versions
 from tools.commands import reference
 from tools.pages import found

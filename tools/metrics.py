@@ -9,8 +9,8 @@ from itertools import groupby
 from pathlib import Path
 from textwrap import fill
 
-from dwd.observability.metrics import Histogram, Instrument, instruments
-from dwd.observability.naming import UNIT_WORDS, prometheus_name
+from dwd.runtime.observability.metrics import Histogram, Instrument, instruments
+from dwd.runtime.observability.prometheus_names import UNIT_WORDS, prometheus_name
 
 COLUMNS = 120
 ROOT = Path(__file__).resolve().parent.parent

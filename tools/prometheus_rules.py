@@ -8,23 +8,23 @@ from typing import Any
 
 import yaml
 
-from dwd.alerting.core.conditions import anomaly, forecast
-from dwd.alerting.core.conditions.anomaly import Anomaly
-from dwd.alerting.core.conditions.composite import Absence, Both, Incomplete
-from dwd.alerting.core.conditions.condition import Condition
-from dwd.alerting.core.conditions.forecast import Forecast
-from dwd.alerting.core.conditions.limits import Rate, Ratio, Threshold
-from dwd.alerting.core.conditions.signal import MEMBER, Signal
-from dwd.alerting.core.rule import Rule, filled
-from dwd.alerting.rules.signals import STARTS, UPTIME
-from dwd.alerting.rules.table import SECTIONS
-from dwd.observability.history.promql import duration, promql, selector
-from dwd.observability.history.query import NODE
+from dwd.features.alerting.core.conditions import anomaly, forecast
+from dwd.features.alerting.core.conditions.anomaly import Anomaly
+from dwd.features.alerting.core.conditions.composite import Absence, Both, Incomplete
+from dwd.features.alerting.core.conditions.condition import Condition
+from dwd.features.alerting.core.conditions.forecast import Forecast
+from dwd.features.alerting.core.conditions.limits import Rate, Ratio, Threshold
+from dwd.features.alerting.core.conditions.signal import MEMBER, Signal
+from dwd.features.alerting.core.rule import Rule, filled
+from dwd.features.alerting.rules.signals import STARTS, UPTIME
+from dwd.features.alerting.rules.table import SECTIONS
+from dwd.features.metrics.promql import duration, promql, selector
+from dwd.runtime.observability.query import NODE
 from tools import metrics
 
 CLUSTER = "cluster"
 HEAD = """\
-# `make docs` writes this file from dwd/alerting/rules. docs/alerts.md explains each alert.
+# `make docs` writes this file from dwd/features/alerting/rules. docs/alerts.md explains each alert.
 # It needs Prometheus 2.42 or later, and the labels `cluster` and `node` on every target, as in prometheus.yml.
 """
 

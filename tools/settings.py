@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import fill
 
-from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.settings.catalogue import CATALOGUE
 from dwd.base.policy import TIERS
-from dwd.settings.declaration import AnySetting
+from dwd.base.settings.declaration import AnySetting
 
 COLUMNS = 120
 HEAD = """\

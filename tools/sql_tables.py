@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import fill
 
-from dwd.admin.access import EVERYBODY, METHODS, PREFIX, role_name
-from dwd.admin.sql.tables.rights import OF_TABLES
-from dwd.sql.core.catalogue import Table
-from dwd.sql.core.tables import NARROWING, TABLES, TIME
-from dwd.sql.tables.buckets import FOR_OPERATORS
+from dwd.api.plugins.access import EVERYBODY, METHODS, PREFIX, role_name
+from dwd.features.sql.core.catalogue import Table
+from dwd.features.sql.core.tables import NARROWING, TABLES, TIME
+from dwd.features.sql.tables.buckets import FOR_OPERATORS
+from dwd.features.sql.tables.rights import OF_TABLES
 from tools.metrics import COLUMNS
 
 HEAD = f"""\

@@ -31,8 +31,10 @@ TEXT_BYTES_MAX = 2_000_000
 
 ENTRY_POINTS = frozenset({"dwd.node.cli", "dwctl.main"})
 """Modules that pyproject.toml names; nothing imports them."""
+WITH_FINDER = ("dwd/__init__.py", "dwctl/__init__.py")
+"""They install the finder of former module paths."""
 FOR_TESTS = "dwd/testing/"
-"""The room that holds the twins of ports: tests are their users, and count as such."""
+"""The package that holds the fakes of ports: tests are their users, and count as such."""
 PRINTING = ("dwctl/output.py", "dwd/node/cli")
 """Where printing is the job."""
 
@@ -106,7 +108,7 @@ def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
     lines = text.count("\n")
     if lines > MODULE_LINES_MAX:
         yield f"{name}:1: {lines} lines, at most {MODULE_LINES_MAX}: split it by message, verb or phase"
-    if Path(name).name == "__init__.py":
+    if Path(name).name == "__init__.py" and name not in WITH_FINDER:
         yield from docstring_only(name, tree)
     elif ast.get_docstring(tree) is None:
         yield f"{name}:1: no module docstring"
@@ -199,7 +201,7 @@ def walked(tree: ast.Module) -> tuple[ast.AST, ...]:
 
 def lazily_named(text: str) -> bool:
     """Whether a string looks like a module given to importlib, alone or as "module:function"."""
-    return re.fullmatch(r"(dwd|dwctl)(\.[a-z_][a-z0-9_]*)+(:[a-z_]+)?", text) is not None
+    return re.fullmatch(r"(dwd|dwctl)(\.[a-z_][a-z0-9_]*)+(:[\w.]+)?", text) is not None
 
 
 def module_name(name: str) -> str:

@@ -17,9 +17,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from dwd.advisories.core.judging import day_of
-from dwd.advisories.core.locks import pins
 from dwd.base.units import counted, first_few
+from dwd.features.vulnerabilities.core.locks import pins
+from dwd.features.vulnerabilities.core.matcher import day_of
 from dwd.runtime.clock import SystemClock
 
 ROOT = Path(__file__).resolve().parent.parent

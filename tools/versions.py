@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 from textwrap import fill
 
 from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_at
-from dwd.meta.core.since import SINCE
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.meta.core.command_versions import SINCE
+from dwd.net.rpc.wire_versions import WIRE
 from dwd.node.formats import FORMATS, MIGRATIONS
-from dwd.rpc.wire_versions import WIRE
-from dwd.upgrade.offline.catalogue import OFFLINE
 
 COLUMNS = 120
 HEAD = f"""\

@@ -1,4 +1,4 @@
-# `make docs` writes this file from dwd/alerting/rules. docs/alerts.md explains each alert.
+# `make docs` writes this file from dwd/features/alerting/rules. docs/alerts.md explains each alert.
 # It needs Prometheus 2.42 or later, and the labels `cluster` and `node` on every target, as in prometheus.yml.
 groups:
 - name: 'dwd: nodes'

@@ -29,7 +29,7 @@ class Found:
 def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     """Returns the root command with equipped verbs. If `words` name a verb, the others are left out to save time."""
     root = typer.main.get_command(_only(app, words))
-    root.add_help_option = False  # `dwctl.cmdline.running` shows the help
+    root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
     for verb, command in verbs(root):
         command.add_help_option = False
         equip(verb, command)

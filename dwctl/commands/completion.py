@@ -1,4 +1,4 @@
-"""dwctl completion: what makes the tab key work in a shell. `dwctl.cmdline.completing` answers these scripts."""
+"""dwctl completion: what makes the tab key work in a shell. `dwctl.cmdline.completer` answers these scripts."""
 
 from __future__ import annotations
 

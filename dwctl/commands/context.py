@@ -9,9 +9,9 @@ from typing import Annotated
 import typer
 
 from dwctl import context as contexts
+from dwctl.credentials import now_unix_ms, read_credentials
 from dwctl.files import blaming
 from dwctl.login import log_in, who_am_i
-from dwctl.papers import now_unix_ms, read_papers
 from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
 from dwctl.tables import table
 from dwctl.text import when
@@ -113,7 +113,7 @@ def show(context: ContextOption = None, as_json: JsonFlag = False) -> None:
     if found.token is not None:
         _show_token(found, as_json)
         return
-    papers = read_papers(found)
+    papers = read_credentials(found)
     role, trouble = _role(found)
     left = papers.seconds_left(now_unix_ms())
     document = {

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, BinaryIO
 from dwctl.copying.bucket import Bucket, Listed
 from dwctl.copying.etags import file_etag
 from dwctl.copying.nodes import seconds_for
+from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
-from dwctl.copying.tally import Meter, Tally
 from dwctl.copying.tree import Tree, names_of, open_regular, partial_name
 from dwd.base.errors import Conflict, Corrupt, InvariantViolation
 from dwd.base.units import MIB
@@ -38,7 +38,7 @@ class Download:
 
     tree: Tree
     bucket: Bucket
-    tally: Tally
+    tally: CopyProgress
     dry_run: bool
     only: Item | None = None
 

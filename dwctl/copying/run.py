@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from dwctl.copying.bucket import Listed
 from dwctl.copying.nodes import Nodes, Stopped
-from dwctl.copying.tally import Meter, Tally
+from dwctl.copying.progress import CopyProgress, Meter
 from dwd.base import wire
 from dwd.base.errors import DwError
 from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX, BUNDLED_BYTES_MAX
@@ -54,7 +54,7 @@ class Direction(Protocol):
 
 
 def run(
-    direction: Direction, nodes: Nodes, tally: Tally, *, parallel: int, counted: Callable[[int], None] | None
+    direction: Direction, nodes: Nodes, tally: CopyProgress, *, parallel: int, counted: Callable[[int], None] | None
 ) -> None:
     """Copies everything. `counted` is told the source's size once that is known. Raises what concerns all files."""
     running: set[Future[None]] = set()
@@ -77,7 +77,7 @@ def run(
 
 
 def settle(
-    due: list[Item], results: Iterable[BulkResult], tally: Tally, take: Callable[[Item, BulkResult], None]
+    due: list[Item], results: Iterable[BulkResult], tally: CopyProgress, take: Callable[[Item, BulkResult], None]
 ) -> None:
     """Gives `take` each result of a batch that is no error. Leaves in `due` what may work later, and raises why."""
     passing: dict[Item, DwError] = {}
@@ -104,7 +104,7 @@ def _wait_below(running: set[Future[None]], count: int) -> set[Future[None]]:
     return running
 
 
-def _tasks(direction: Direction, tally: Tally) -> Iterator[Callable[[], None]]:
+def _tasks(direction: Direction, tally: CopyProgress) -> Iterator[Callable[[], None]]:
     batch: list[Item] = []
     size = 0
     for item in direction.items():
@@ -120,12 +120,12 @@ def _tasks(direction: Direction, tally: Tally) -> Iterator[Callable[[], None]]:
         yield partial(_small, direction, tally, batch)
 
 
-def _small(direction: Direction, tally: Tally, batch: Sequence[Item]) -> None:
+def _small(direction: Direction, tally: CopyProgress, batch: Sequence[Item]) -> None:
     direction.copy_small(batch)
     tally.passed(sum(item.size for item in batch))
 
 
-def _large(direction: Direction, tally: Tally, item: Item) -> None:
+def _large(direction: Direction, tally: CopyProgress, item: Item) -> None:
     meter = Meter(tally)
     with tally.of_one(item.path):
         direction.copy_large(item, meter)

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
 from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import chunks_of, md5_of, range_etag
 from dwctl.copying.nodes import Stopped, seconds_for
+from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, settle
-from dwctl.copying.tally import Meter, Tally
 from dwctl.copying.tree import Entry, Tree
 from dwd.base.errors import Conflict, Corrupt, DwError
 from dwd.base.limits import KEY_BYTES_MAX
@@ -41,7 +41,7 @@ class Upload:
 
     tree: Tree
     bucket: Bucket
-    tally: Tally
+    tally: CopyProgress
     dry_run: bool
     only: Entry | None = None
 

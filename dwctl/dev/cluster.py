@@ -154,14 +154,14 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
         ended.result()
 
 
-def patience(seconds: float, shards: int) -> float:
+def scaled_timeout(seconds: float, shards: int) -> float:
     """Returns the timeout for a cluster with this many shards, given `seconds` for a single shard."""
     return seconds + (shards - 1) * SHARD_SECONDS
 
 
 def wait_ready(folder: DevFolder, nodes: list[DevNode], report: Report, *, shards: int = 1) -> None:
     """Waits until each node has started. Raises Unavailable with the log's end when a daemon ended instead."""
-    limit = patience(READY_SECONDS, shards)
+    limit = scaled_timeout(READY_SECONDS, shards)
     deadline = time.monotonic() + limit
     waiting = list(nodes)
     while True:
@@ -224,7 +224,7 @@ def status_of(address: str, path: str) -> int:
 
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
     """Until the groups have the voters this size allows and the layout spreads over every node's device."""
-    deadline = time.monotonic() + patience(SETTLE_SECONDS, plan.shards)
+    deadline = time.monotonic() + scaled_timeout(SETTLE_SECONDS, plan.shards)
     told = missing = "the first status"
     report(f"waiting for {missing}")
     while time.monotonic() < deadline:

@@ -13,14 +13,14 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.commands.dr.restore import AtOption, BackupOption
+from dwctl.commands.features.backup.restore import AtOption, BackupOption
 from dwctl.context import forget
 from dwctl.dev import cluster, environment, federation, link_commands, processes
-from dwctl.dev.choosing import Chosen, DirOption, choose, folder_of
-from dwctl.dev.federation_plan import RELAY, Wish, clusters_of, region_names
+from dwctl.dev.federation_plan import RELAY, FederationSpec, clusters_of, region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, daemon_names, load_plan
 from dwctl.dev.live import watch
-from dwctl.dev.restoring import founding_options, restored_lines, wait_restored
+from dwctl.dev.restore_wait import founding_options, restored_lines, wait_restored
+from dwctl.dev.selection import Chosen, DirOption, choose, folder_of
 from dwctl.dev.slots import supervision_of
 from dwctl.dev.tls import offer_tls
 from dwctl.interrupts import interruptible
@@ -98,10 +98,10 @@ def up(
     with alone(folder), sink.steps() as report:
         if names or folder.federation.exists():
             _check_federation(tls=tls, sql=sql)
-            wish = Wish(
+            spec = FederationSpec(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
-            document = federation.up(folder, replace(wish, supervision=supervision), report)
+            document = federation.up(folder, replace(spec, supervision=supervision), report)
         else:
             if tls:
                 offer_tls(folder)

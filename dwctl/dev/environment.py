@@ -11,7 +11,7 @@ from typing import Annotated, assert_never
 import typer
 
 from dwctl.context import find_cluster
-from dwctl.dev.choosing import DirOption, folder_of
+from dwctl.dev.selection import DirOption, folder_of
 from dwctl.output import print_exact
 from dwctl.session import ContextOption, JsonFlag, output
 from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, s3_variables, shell_lines

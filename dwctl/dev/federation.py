@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.context import forget, read_cluster, remember
 from dwctl.dev import cluster, links, processes
-from dwctl.dev.federation_plan import RELAY, FederationPlan, Wish, load_federation, plan_federation
+from dwctl.dev.federation_plan import RELAY, FederationPlan, FederationSpec, load_federation, plan_federation
 from dwctl.dev.layout import DevFolder, daemon_names, load_plan
 from dwctl.files import write_whole
 from dwctl.session import connected
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
 STEP_SECONDS = 90.0
 
 
-def up(folder: DevFolder, wish: Wish, report: cluster.Report) -> dict[str, Any]:
+def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
     """Starts or finishes the federation, with all links healed. Returns cluster.json once the first region's access
     key is known in every region that stores objects.
     """
     known = folder.federation.exists()
-    plan = load_federation(folder) if known else plan_federation(folder, wish)
+    plan = load_federation(folder) if known else plan_federation(folder, spec)
     if known:
         report(f"{folder.root} holds a federation of {', '.join(plan.regions)}: going on with it")
     start_relay(folder)

@@ -28,7 +28,7 @@ _NAME = re.compile(r"[a-z][a-z0-9-]{0,31}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Wish:
+class FederationSpec:
     """The arguments of `dev up` for a federation. `nodes` applies to each region."""
 
     regions: tuple[str, ...]
@@ -102,34 +102,34 @@ def clusters_of(folder: DevFolder) -> dict[str, DevFolder]:
     return {name: folder.region(name) for name in load_federation(folder).regions}
 
 
-def plan_federation(folder: DevFolder, wish: Wish) -> FederationPlan:
+def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
     """Chooses all ports at once and writes the plans. Raises InvalidArgument where a cluster is in the way."""
-    taken = [folder.plan, *(folder.region(name).operator for name in wish.regions)]
+    taken = [folder.plan, *(folder.region(name).operator for name in spec.regions)]
     if found := next((path for path in taken if path.exists()), None):
         raise InvalidArgument("dev.is_cluster", f"{found.parent} holds a cluster already", hint="give another --dir")
-    count = len(wish.regions)
-    ports = iter(free_ports(count * wish.nodes * (LISTENERS + count - 1) + 1, supervised=wish.supervision is not None))
-    plan = FederationPlan(regions=wish.regions, witness=wish.witness, relay_port=next(ports))
-    nodes = {name: tuple(_node(n + 1, ports) for n in range(wish.nodes)) for name in wish.regions}
-    proxies: dict[str, list[str]] = {name: [] for name in wish.regions}
+    count = len(spec.regions)
+    ports = iter(free_ports(count * spec.nodes * (LISTENERS + count - 1) + 1, supervised=spec.supervision is not None))
+    plan = FederationPlan(regions=spec.regions, witness=spec.witness, relay_port=next(ports))
+    nodes = {name: tuple(_node(n + 1, ports) for n in range(spec.nodes)) for name in spec.regions}
+    proxies: dict[str, list[str]] = {name: [] for name in spec.regions}
     lines = ["# Written by dwctl dev up: the routes of the relay between regions.", f"port = {plan.relay_port}"]
-    for source, target in permutations(wish.regions, 2):
+    for source, target in permutations(spec.regions, 2):
         for node in nodes[target]:
             port = next(ports)
             proxies[source].append(f"{target}=127.0.0.1:{port}")
             lines += ["", "[[route]]", f'source = "{source}"', f'target = "{target}"', f"port = {port}"]
             lines.append(f"node_port = {node.regions.rpartition(':')[2]}")
-    for name in wish.regions:
+    for name in spec.regions:
         folder.region(name).root.mkdir(parents=True, exist_ok=True)
         own = Plan(
             cluster=name,
-            profile=wish.profile,
+            profile=spec.profile,
             nodes=nodes[name],
-            shards=wish.shards,
-            devices=wish.devices,
+            shards=spec.shards,
+            devices=spec.devices,
             region=name,
             proxies=tuple(proxies[name]),
-            supervision=wish.supervision,
+            supervision=spec.supervision,
         )
         write_plan(folder.region(name), own)
     folder.node(RELAY).mkdir(exist_ok=True)

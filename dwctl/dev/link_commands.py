@@ -10,10 +10,10 @@ from typing import Annotated
 import typer
 
 from dwctl.dev import links
-from dwctl.dev.choosing import DirOption, folder_of
 from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.links import LinkState, Pair, Rule
+from dwctl.dev.selection import DirOption, folder_of
 from dwctl.session import ContextOption, JsonFlag, output
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dwctl import heal_page, status_page
 from dwctl.tables import Line
 from dwctl.top import cells
 from dwctl.top.lines import spread, width_of_line
 from dwctl.top.panels import clock_time
 from dwctl.top.rates import HISTORY_MAX, Flow, Rates
+from dwctl.views import heal_page, status_page
 from dwd.base.escaping import visible
 from dwd.base.units import format_bytes
 

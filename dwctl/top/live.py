@@ -24,7 +24,7 @@ LATE_SECONDS = 3.0
 """An answer may be so much later than its interval: the node that is asked waits two seconds for a silent one."""
 
 
-class Asker:
+class Poller:
     """Polls the cluster in a thread, and keeps the newest response."""
 
     def __init__(self, answers: Iterator[diagnosis_pb2.Overview | DwError], screen: Screen) -> None:
@@ -61,9 +61,9 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
         raise first
     picture, heard, error = picture_of(first, Rates()), time.monotonic(), ""
     with Screen() as screen, suppress(EOFError):
-        asker = Asker(answers, screen)
+        poller = Poller(answers, screen)
         while not view.done:
-            answer = asker.take()
+            answer = poller.take()
             if isinstance(answer, DwError):
                 error = f", trying other nodes: {answer.message}"
             elif answer is not None:

@@ -9,13 +9,13 @@ from functools import partial
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from dwctl import job_display
-from dwctl.status_page import group_state
 from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table
 from dwctl.text import when
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates
+from dwctl.views import job_display
+from dwctl.views.status_page import group_state
 from dwd.base.ids import group_kind
 from dwd.base.units import format_bytes, format_duration, natural
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from dwctl.metrics.figures import step_for, values_of
+from dwctl.commands.features.metrics.figures import step_for, values_of
 from dwctl.session import STATUS_SECONDS, as_document
 from dwctl.tables import Column, Line
 from dwctl.text import when

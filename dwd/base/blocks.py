@@ -12,7 +12,7 @@ PLACEMENT_FIRST = 8
 """Bytes [8, 10) of a block id are its 16 placement bits, big-endian."""
 UNNAMED = BlockId(b"")
 DEPOT_MARK = "depot-"
-"""How the schemes of blocks begin that lie on other S3 servers (dwd.placement.core.depots)."""
+"""How the schemes of blocks begin that lie on other S3 servers (dwd.blocks.placement.core.remote_tiers)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -118,7 +118,7 @@ ALGORITHMS = (
         approved=False,
         protects=False,
         spelled=("sha1",),
-        only_in=("dwd.gateway.core.sigv2", "dwd.gateway.core.post_policy"),
+        only_in=("dwd.api.s3.core.sigv2", "dwd.api.s3.core.post_policy"),
     ),
     Algorithm(
         name="MD5",

@@ -1,7 +1,7 @@
 """The one error tree. A class exists only where some caller reacts differently to it.
 
 Every error carries a stable dotted `code` ("raft.not_leader"): scripts and tables match on it, never
-on the message. Three tables map errors outward: `dwd.gateway.errors` to S3/HTTP, `dwd.rpc.errors` to
+on the message. Three tables map errors outward: `dwd.api.s3.errors` to S3/HTTP, `dwd.net.rpc.errors` to
 gRPC status, `dwd.base.exits` to the exit codes of dwctl. Messages say what happened, `hint` what to do
 next; neither ever holds a secret. Card numbers, which a key or a tag can bring in, are masked.
 """

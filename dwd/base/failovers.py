@@ -8,7 +8,7 @@ from enum import StrEnum
 from dwd.base.ids import RegionId
 
 
-class Manner(StrEnum):
+class FailoverKind(StrEnum):
     """How clients leave a region."""
 
     PLANNED = "planned"
@@ -46,7 +46,7 @@ class Failover:
 
     name: str
     """The region that ran it, and its job there."""
-    manner: Manner
+    manner: FailoverKind
     source: RegionId
     target: RegionId
     by: str
@@ -65,5 +65,5 @@ class Failover:
     @property
     def is_risk_known(self) -> bool:
         """Whether `risk` is what happened, and not only the least that may have."""
-        planned = self.manner not in {Manner.UNPLANNED, Manner.AUTOMATIC}
+        planned = self.manner not in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
         return self.risk is not None and (planned or self.risk.is_measured)

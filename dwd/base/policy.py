@@ -42,10 +42,10 @@ class Goal(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """`profile` is a name of `dwd.placement.core.profiles`, AUTO or empty (which means AUTO). `allow_fallback`: a
-    write may use a weaker profile, to be made good later, rather than be refused for lack of devices. `thrifty`: of
-    what survives as much, store what costs least to keep, however much it costs to rebuild. `goal` comes from
-    the bucket's setting (`dwd.placement.goals`).
+    """`profile` is a name of `dwd.blocks.placement.core.profiles`, AUTO or empty (which means AUTO). `allow_fallback`:
+    a write may use a weaker profile, to be made good later, rather than be refused for lack of devices. `thrifty`: of
+    what survives as much, store what costs least to keep, however much it costs to rebuild. `goal` comes from the
+    bucket's setting (`dwd.blocks.placement.goals`).
     """
 
     profile: str = AUTO

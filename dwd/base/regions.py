@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.failovers import Failover, Manner, Outcome
+from dwd.base.failovers import Failover, FailoverKind, Outcome
 from dwd.base.ids import RegionId
-from dwd.base.pacts import Pact
+from dwd.base.strong_buckets import Pact
 
 REGION_CLOSED = "geo.region_closed"
 
@@ -76,7 +76,7 @@ class Invitation:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Charter:
+class FederationConfig:
     """The configuration that the regions agree on. `regions` is sorted by number, and includes removed ones."""
 
     identity: str
@@ -89,7 +89,7 @@ class Charter:
     auto_failover_seconds: int = 0
     """A region that nobody has heard for so long is failed over. 0: never."""
     roster_revision: int = 0
-    """The revision that last changed who is trusted (`dwd.federation.core.roster`)."""
+    """The revision that last changed who is trusted (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
     def pact_of(self, bucket: str, identity: int) -> Pact | None:
@@ -133,7 +133,7 @@ class Federation:
     """The federation as one of its regions knows it."""
 
     own: Region
-    charter: Charter
+    charter: FederationConfig
 
     def others(self) -> tuple[Region, ...]:
         """Returns the other members."""
@@ -154,7 +154,7 @@ class Federation:
     def is_switching(self) -> bool:
         """Returns whether a planned failover or failback has closed this region, and will open it again."""
         return self.own.state is RegionState.DRAINING and any(
-            one.source == self.own.number and one.outcome is Outcome.RUNNING and one.manner is not Manner.DRAIN
+            one.source == self.own.number and one.outcome is Outcome.RUNNING and one.manner is not FailoverKind.DRAIN
             for one in self.charter.failovers
         )
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from dwd.base.errors import InvariantViolation
 from dwd.blocks.isal import FragmentMath, fragment_math
-from dwd.placement.core.profiles import Kind, Profile
+from dwd.blocks.placement.core.profiles import Kind, Profile
 from dwd.runtime.files import Buffer
 
 

@@ -20,8 +20,8 @@ from dwd.base.balance import Load
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.core.breaker import Breaker, BreakerState
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 
 SAMPLES = 64
 SAMPLES_MIN = SAMPLES // 8
@@ -95,7 +95,7 @@ class _Record:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Standing:
+class LatencyStatus:
     """The responsiveness of a device, as this node has measured it."""
 
     breaker: BreakerState
@@ -187,9 +187,9 @@ class Latencies:
             return Load(weight=weight)
         return Load(weight=weight, inflight=record.inflight, seconds=record.seconds)
 
-    def standing(self, device: DeviceId) -> Standing:
+    def standing(self, device: DeviceId) -> LatencyStatus:
         record = self._records.get(device) or _Record()
-        return Standing(
+        return LatencyStatus(
             breaker=record.breaker.state,
             sluggish=self.sluggish(device),
             inflight=record.inflight,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 from dwd.base.ids import DeviceId
-from dwd.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 
 LEFTOVERS_MAX = 10_000
 

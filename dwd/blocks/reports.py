@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.ids import BlockId
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 
 REPORTS_MAX = 10_000
 

@@ -20,26 +20,35 @@ from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB
 from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
-from dwd.blocks.depots import AWAY, Depots
+from dwd.blocks.devices.fragments import Fragments, Purpose
+from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.latency import Latencies
 from dwd.blocks.leftovers import Leftovers
-from dwd.blocks.reading import BlockReader, locations
-from dwd.blocks.repair_reading import repair_reader
+from dwd.blocks.placement.core.choice import (
+    TIER_DEFAULT,
+    Choice,
+    choose,
+    in_place_of,
+    shortfall,
+    stand_ins,
+    validate,
+    weaker,
+)
+from dwd.blocks.placement.core.domains import Domains, keeps
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme, scheme_for
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.policies import device_domains, layout_domains
+from dwd.blocks.placement.topology import Topology
+from dwd.blocks.reader import BlockReader, locations
+from dwd.blocks.remote_tiers import AWAY, TierStore
+from dwd.blocks.repair_reads import repair_reader
 from dwd.blocks.reports import Reports
-from dwd.blocks.setbacks import Setback
-from dwd.blocks.writing import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, Terms
-from dwd.devices.fragments import Fragments, Purpose
-from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.observability import tracing
-from dwd.placement.core.choice import TIER_DEFAULT, Choice, choose, in_place_of, shortfall, stand_ins, validate, weaker
-from dwd.placement.core.depots import is_depot
-from dwd.placement.core.domains import Domains, keeps
-from dwd.placement.core.layout import Layout
-from dwd.placement.core.profiles import Kind, Profile, parse_scheme, scheme_for
-from dwd.placement.policies import device_domains, layout_domains
-from dwd.placement.topology import Topology
+from dwd.blocks.write_faults import WriteFault
+from dwd.blocks.writer import NO_PLACEMENT, BlockWriter, Encoded, NoPlacement, WriteRules
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 REFUSERS_SHOWN = 5
@@ -69,7 +78,7 @@ class ErasureBlockStore:
         clock: Clock,
         rng: Rng,
         options: StoreOptions | None = None,
-        depots: Depots | None = None,
+        depots: TierStore | None = None,
     ) -> None:
         """`depots` None: blocks in depots are out of reach here."""
         self.reports = Reports()
@@ -78,7 +87,7 @@ class ErasureBlockStore:
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="blocks being repaired or stored anew")
         self._hide = self.latencies.show()
         self._topology, self._clock, self._rng, self._fragments = topology, clock, rng, fragments
-        self._options, self._depots = options or StoreOptions(), depots
+        self._options, self._tiers = options or StoreOptions(), depots
         self._tasks = Tasks("blocks.store", _swallow)
         self._domains: tuple[Layout, Domains] | None = None
         self.reader = BlockReader(
@@ -145,7 +154,7 @@ class ErasureBlockStore:
     ) -> StoredBlock:
         if not 0 < len(data) <= PACKED_BLOCK_BYTES_MAX:
             raise InvalidArgument("blocks.block_size", f"a block of {len(data)} bytes")
-        refusers: dict[DeviceId, Setback] = {}
+        refusers: dict[DeviceId, WriteFault] = {}
         goals = (goal, Goal.NONE) if fall_back and goal is not Goal.NONE else (goal,)
         ways = (
             (scheme, replace(terms, goal=kept) if kept is not terms.goal else terms)
@@ -166,8 +175,8 @@ class ErasureBlockStore:
         raise self._refusal(wanted, goal, refusers)
 
     def _ways(
-        self, wanted: Profile, refusers: Mapping[DeviceId, Setback], *, fall_back: bool, exactly: bool
-    ) -> Iterator[tuple[Profile, Terms]]:
+        self, wanted: Profile, refusers: Mapping[DeviceId, WriteFault], *, fall_back: bool, exactly: bool
+    ) -> Iterator[tuple[Profile, WriteRules]]:
         """How the block may be written, in the order that is tried: what survives as much as was promised, what does
         once the devices out of reach are back, and what is weaker where that is allowed. Devices that failed lately
         are asked where it cannot be done without. `refusers` fills meanwhile.
@@ -185,17 +194,17 @@ class ErasureBlockStore:
                 if self._enough(scheme, willing) and (
                     scheme is wanted or not shortfall(scheme, self._domains_of(willing))
                 ):
-                    yield scheme, Terms(willing=willing)
+                    yield scheme, WriteRules(willing=willing)
         if exactly:
             return
         if as_good and as_good[-1].kind is Kind.COPIES:
-            yield as_good[-1], Terms(willing=careful, short=True)
-            yield as_good[-1], Terms(willing=bold, short=True)
+            yield as_good[-1], WriteRules(willing=careful, short=True)
+            yield as_good[-1], WriteRules(willing=bold, short=True)
         for scheme in weaker(wanted) if fall_back else ():
             if not shortfall(scheme, self._domains_of(careful)):
-                yield scheme, Terms(willing=careful)
+                yield scheme, WriteRules(willing=careful)
 
-    def _refusal(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, Setback]) -> DwError:
+    def _refusal(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
         """Why the block cannot be stored as promised now: which devices do not take it, and for what reason."""
         known, why = self._topology.devices(), {}
         for device in self._topology.layout().devices:
@@ -212,7 +221,7 @@ class ErasureBlockStore:
             f"a block of {wanted.scheme} would not survive {wanted.losses_survived} losses{besides} now: "
             f"{reasons or 'too few devices take data'}"
         )
-        if Setback.FULL.value in why.values():
+        if WriteFault.FULL.value in why.values():
             return NoSpace("blocks.no_space", message, hint="delete something or add capacity: see `dwctl device list`")
         return Busy(NO_PLACEMENT, message, hint="bring devices back, or use a profile that needs fewer")
 
@@ -285,7 +294,7 @@ class ErasureBlockStore:
         began = self._clock.monotonic()
         try:
             with tracing.span("blocks.read", scheme=block.profile, bytes=length):
-                if is_depot(block.profile):
+                if is_remote_tier(block.profile):
                     depot = self._depot_of(block)
                     views = [await depot.read(block, owner=owner, offset=offset, length=length, deadline=deadline)]
                 else:
@@ -297,17 +306,17 @@ class ErasureBlockStore:
         telemetry.READ.add(length)
         return views
 
-    def _depot_of(self, block: StoredBlock) -> Depots:
-        if self._depots is None:
+    def _depot_of(self, block: StoredBlock) -> TierStore:
+        if self._tiers is None:
             raise Unavailable(AWAY, f"{block.profile}, where block {block.block.hex()} is kept, is out of reach here")
-        return self._depots
+        return self._tiers
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
         """As BlockStore.discard."""
-        away = [stored for stored in blocks if is_depot(stored.profile)]
-        if away and self._depots is not None:
+        away = [stored for stored in blocks if is_remote_tier(stored.profile)]
+        if away and self._tiers is not None:
             with suppress(Busy, Unavailable):  # the sweep of depots finds them
-                _ = self._tasks.spawn(self._depots.delete(away), name="discard")
+                _ = self._tasks.spawn(self._tiers.delete(away), name="discard")
         for stored in blocks:
             try:
                 where = locations(self._topology, stored)

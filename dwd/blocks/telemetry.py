@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.observability.metrics import Audience, counter, histogram
+from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 WRITE_SECONDS = histogram(
     "dwd.blocks.write.duration",

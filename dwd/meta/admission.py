@@ -19,10 +19,10 @@ from dwd.base.ids import AUDIT_GROUP, GroupId, group_kind
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.apply import Checkpoint, RegisterSession
+from dwd.meta.core.audit.commands import TrailCommand
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import ShardCommand
-from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import INTEGER_MAX, INTEGER_MIN
 from dwd.meta.core.versions import NEWEST
 

@@ -18,13 +18,14 @@ from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
+from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
-from dwd.meta.core.once import Once
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
@@ -34,7 +35,6 @@ from dwd.meta.core.shard.queries import GetCounts, KeyedQuery, ListAnswer, ListO
 from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
-from dwd.meta.core.trail.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.fence_scope import current_fence
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups
@@ -110,7 +110,7 @@ class MetaClient:
         self, command: KeyedCommand, *, deadline: float, once: Once | None = None, origin: RequestOrigin | None = None
     ) -> Receipt:
         """Propose to the shard that owns the command's (bucket, key). `once`: unless another command of the same
-        request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.once`).
+        request was carried out there before (Conflict meta.answered_before, see `dwd.meta.core.idempotency`).
         """
         owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
         return await self.following(

@@ -20,31 +20,31 @@ from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession
+from dwd.meta.core.audit import commands as trail_commands
 from dwd.meta.core.control import commands as control_commands
 from dwd.meta.core.control import job_queries
 from dwd.meta.core.control import queries as control_queries
 from dwd.meta.core.control.events import commands as event_commands
 from dwd.meta.core.control.records import commands as record_commands
+from dwd.meta.core.control.replication import commands as federation_commands
 from dwd.meta.core.control.settings import commands as setting_commands
-from dwd.meta.core.control.shared import commands as federation_commands
-from dwd.meta.core.control.tallies import commands as tally_commands
+from dwd.meta.core.control.slo_counters import commands as tally_commands
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations import commands as migration_commands
-from dwd.meta.core.once import Once
 from dwd.meta.core.query import Query, StaleQuery
-from dwd.meta.core.shard import aging_commands, class_commands, restore_commands, upload_queries
+from dwd.meta.core.shard import aging_commands, archive_commands, class_commands, upload_queries
 from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
 from dwd.meta.core.shard.bundles import commands as bundle_commands
-from dwd.meta.core.shard.history import commands as history_commands
+from dwd.meta.core.shard.changelog import commands as history_commands
+from dwd.meta.core.shard.column_scan import queries as scanning_queries
 from dwd.meta.core.shard.outbox import commands as outbox_commands
-from dwd.meta.core.shard.placing import commands as placing_commands
+from dwd.meta.core.shard.replication import anti_entropy_queries, conflict_commands
+from dwd.meta.core.shard.replication import queries as shared_queries
 from dwd.meta.core.shard.resharding import commands as resharding_commands
-from dwd.meta.core.shard.scanning import queries as scanning_queries
-from dwd.meta.core.shard.shared import conflict_commands, survey_queries
-from dwd.meta.core.shard.shared import queries as shared_queries
+from dwd.meta.core.shard.restore import commands as placing_commands
 from dwd.meta.core.shard.strong import commands as strong_commands
-from dwd.meta.core.trail import commands as trail_commands
 from dwd.pb.blocks.v1 import rebuilds_pb2
 from dwd.pb.failover.v1 import probes_pb2
 from dwd.pb.federation.v1 import links_pb2
@@ -281,7 +281,7 @@ _QUERIES = _query_kinds(
     aging_commands,
     class_commands,
     conflict_commands,
-    restore_commands,
+    archive_commands,
     shared_queries,
     setting_commands,
     strong_commands,
@@ -290,7 +290,7 @@ _QUERIES = _query_kinds(
     bundle_commands,
     resharding_commands,
     scanning_queries,
-    survey_queries,
+    anti_entropy_queries,
     federation_commands,
     trail_commands,
     migration_commands,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Protocol
 
 from dwd.base.errors import Conflict
+from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.since import TOO_EARLY
 
 
 class Proposing(Protocol):

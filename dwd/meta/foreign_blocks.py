@@ -8,13 +8,13 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from dwd.base.ids import BlockId, GroupId
-from dwd.meta.core.shard.history.commands import ImagesAnswer, VersionImage
-from dwd.meta.core.shard.placing.commands import InspectedVersion, InspectionAnswer
+from dwd.meta.core.shard.changelog.commands import ImagesAnswer, VersionImage
 from dwd.meta.core.shard.queries import BlocksAnswer, ObjectAnswer
+from dwd.meta.core.shard.replication.queries import ParcelAnswer
+from dwd.meta.core.shard.replication.rows import Parcel
 from dwd.meta.core.shard.resharding.commands import NAMES_MAX, ClaimedAnswer, FindClaimed
+from dwd.meta.core.shard.restore.commands import InspectedVersion, InspectionAnswer
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.core.shard.shared.queries import ParcelAnswer
-from dwd.meta.core.shard.shared.rows import Parcel
 
 A = TypeVar("A")
 

@@ -9,7 +9,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.raft.core.types import MemberRole
 from dwd.raft.host.clock_guard import ClockStatus
-from dwd.raft.host.disk_pace import DiskStatus
+from dwd.raft.host.disk_latency import DiskStatus
 from dwd.raft.status import GroupStatus
 
 CONTACT_SECONDS = 3.0

@@ -10,10 +10,10 @@ from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query, StaleQuery
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.store.databases import Readable
-from dwd.observability import tracing
 from dwd.raft.host.leadership import LeadershipCallback
 from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus
+from dwd.runtime.observability import tracing
 
 A = TypeVar("A")
 

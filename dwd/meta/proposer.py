@@ -14,13 +14,13 @@ from dwd.base.ids import ID_BITS, GroupId
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
+from dwd.meta.core.command_versions import needed_version, require_version
 from dwd.meta.core.fencing import Fence
-from dwd.meta.core.once import Once
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import WINDOW_MAX
 from dwd.meta.core.shard.resharding.bounds import closed
-from dwd.meta.core.since import needed_version, require_version
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
 

@@ -18,8 +18,8 @@ from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRo
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
-from dwd.security.keyring import Keyring
-from dwd.security.rewrapping import RECORD_PURPOSE
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.rewrap import RECORD_PURPOSE
 
 A = TypeVar("A")
 V = TypeVar("V")
@@ -28,7 +28,7 @@ CALL_SECONDS = 10.0
 UPDATE_ATTEMPTS = 20
 
 
-class RecordKeeper(Protocol):
+class RecordBackend(Protocol):
     """The metadata calls that records need. `MetaClient` and `JobMeta` provide them."""
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
@@ -60,7 +60,7 @@ class Records(Generic[V]):
     """
 
     def __init__(
-        self, kind: str, shape: type[V], *, meta: RecordKeeper, clock: Clock, ring: Keyring | None = None
+        self, kind: str, shape: type[V], *, meta: RecordBackend, clock: Clock, ring: Keyring | None = None
     ) -> None:
         self._folder, self._meta, self._clock = f"{kind}/", meta, clock
         self._shape = shape

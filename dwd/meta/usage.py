@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import GetUsage
+from dwd.meta.core.shard.replication.conflict_commands import CountConflicts
 from dwd.meta.core.shard.rows import Usage
-from dwd.meta.core.shard.shared.conflict_commands import CountConflicts
 
 LOOKED_UP_MAX = 1_000
 """For more buckets every shard is asked: finding out which shards hold each of them would take longer."""

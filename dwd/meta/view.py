@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Generic, TypeVar
 
-from dwd.base.classification import CLASSIFICATION, Classification, decode_classification
+from dwd.base.crdt.notes import Notes
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.formats.classification import CLASSIFICATION, Classification, decode_classification
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
-from dwd.base.pacts import Pact
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
-from dwd.crdt.notes import Notes
+from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, read_jobs, remotes
 from dwd.meta.core.control.api_token_rows import ApiTokenRow
 from dwd.meta.core.control.events import read as events
@@ -29,11 +29,11 @@ from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.meta.core.control.replication import accounts, federation_config
+from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, SettingRow, ShardRange, UserRow, shard_key
 from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingsHistory
 from dwd.meta.core.control.settings.table import history
-from dwd.meta.core.control.shared import accounts, charter
-from dwd.meta.core.control.shared.commands import Account, AccountKind
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.tx import Reader
 from dwd.meta.store.databases import Readable
@@ -128,12 +128,12 @@ class ControlView:
         """None while this cluster is no region; the same object until the charter changes."""
         version = self._versions[Part.REGIONS]
         if self._federation is None or self._federation[0] != version:
-            self._federation = (version, charter.federation_of(self._read(charter.charter_row)))
+            self._federation = (version, federation_config.federation_of(self._read(federation_config.charter_row)))
         return self._federation[1]
 
     def outlook(self) -> bytes:
-        """Returns the regions' reports as `dwd.failover` has stored them; the same object until they change."""
-        return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(charter.outlook))
+        """Returns the regions' reports as `dwd.regions.failover` has stored them; the same object until they change."""
+        return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.outlook))
 
     def shared_bucket(self, name: str) -> int:
         """What all regions know this region's bucket of that name by; 0 where it is not shared."""

@@ -12,17 +12,17 @@ from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.installation import Fitness
 from dwd.base.releases import Release, Series, skips_a_series
-from dwd.config.settings import Settings
+from dwd.features.upgrade.slots.core.activation import ordered
+from dwd.features.upgrade.slots.link import ActiveLink
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+from dwd.features.upgrade.slots.rpc.client import SupervisorClient
+from dwd.net.pki import identity as identities
+from dwd.net.rpc.channels import Channels
+from dwd.node.config.settings import Settings
 from dwd.node.data_marker import read_marker
 from dwd.node.examination import examiner_of
 from dwd.node.paths import Paths, paths_of
-from dwd.rpc.channels import Channels
 from dwd.runtime.os_files import OsFiles
-from dwd.security import identity as identities
-from dwd.slots.core.stint import ordered
-from dwd.slots.link import ActiveLink
-from dwd.slots.rpc.client import SupervisorClient
-from dwd.slots.shelf import Shelf
 
 WAIT_SECONDS = 900.0
 """Longer than a supervisor usually gives a new release, so that its verdict is heard."""
@@ -39,7 +39,7 @@ class _NoDirectory:
 async def activate(
     settings: Settings,
     config: Path | None,
-    shelf: Shelf,
+    release_dir: ReleaseDirectory,
     release: Release,
     *,
     force: bool,
@@ -51,13 +51,13 @@ async def activate(
     Raises NotFound, Unavailable (the node gave it up), and without `force` SafetyRefused (faults, a skipped series).
     """
     paths = paths_of(settings)
-    link = ActiveLink(paths.slot, shelf)
+    link = ActiveLink(paths.slot, release_dir)
     with suppress(Conflict), link.claimed():
-        stint, wanted = link.read(), str(shelf.slot(release).release)
+        activation, wanted = link.read(), str(release_dir.slot(release).release)
         # A machine that is no node yet has no data that a release could refuse.
-        if not force and identities.exists(paths.identity) and (stint is None or stint.release != wanted):
-            await _require_fit(examiner_of(config, shelf, paths, clock).examine, release, report)
-        link.write(ordered(stint, wanted, clock.unix_ms()))
+        if not force and identities.exists(paths.identity) and (activation is None or activation.release != wanted):
+            await _require_fit(examiner_of(config, release_dir, paths, clock).examine, release, report)
+        link.write(ordered(activation, wanted, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)
     channels = Channels(identity.credential, _NoDirectory())

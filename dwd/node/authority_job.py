@@ -21,8 +21,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, stamp_ms
 from dwd.base.units import first_few, format_duration
-from dwd.fleet.rpc.certificates import Held
-from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.cluster.decommission.rpc.certificates import Held
 from dwd.meta.core.control.authority_commands import (
     AUTHORITIES_VERSION,
     DropAuthority,
@@ -32,9 +31,10 @@ from dwd.meta.core.control.authority_commands import (
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState, ClusterRow, NodeRow
 from dwd.meta.core.query import Query
-from dwd.security.authority import create_authority, seal_authority_key
-from dwd.security.keyring import Keyring
-from dwd.security.trust import authority_name
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.authority import create_authority, encrypt_authority_key
+from dwd.net.pki.trust import authority_name
 
 A = TypeVar("A")
 
@@ -200,7 +200,7 @@ class RotateAuthorityKind:
             StageAuthority(
                 name=authority_name(made.certificate),
                 certificate=made.certificate,
-                sealed_key=seal_authority_key(self._ring, made),
+                sealed_key=encrypt_authority_key(self._ring, made),
             )
         )
 

@@ -10,33 +10,36 @@ from functools import partial
 
 import structlog
 
-from dwd.addresses.finder import Finder
-from dwd.admin.context import SurvivalParts
+from dwd.api.admin.context import SurvivalContext
 from dwd.base.ids import NodeId
+from dwd.blocks.devices.bad_fragments import BadFragments
+from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.blocks.devices.purges import PurgeRouter
+from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
+from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
+from dwd.blocks.healing.bundle_worker import BundleWorker
+from dwd.blocks.healing.context import HealContext
+from dwd.blocks.healing.gc import GcOptions, GcWorker, LeftoverWorker
+from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
+from dwd.blocks.healing.repair_log import RepairLogWorker
+from dwd.blocks.healing.repair_worker import ReportWorker
+from dwd.blocks.healing.sample import SampleWorker
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.findings import Findings
-from dwd.devices.fragments import FragmentRouter
-from dwd.devices.purges import PurgeRouter
-from dwd.devices.scrub_worker import ScrubWorker
-from dwd.devices.volume_workers import CompactionWorker, IndexWorker, SweptHere
-from dwd.dr.parts import DrParts
-from dwd.events.assembly import reporter
-from dwd.healing.bundle_worker import BundleWorker
-from dwd.healing.findings_worker import FindingWorker
-from dwd.healing.gc import GcOptions, GcWorker, LeftoverWorker
-from dwd.healing.healing import HealParts
-from dwd.healing.ledger import LedgerWorker
-from dwd.healing.orphans import OrphanOptions, OrphanWorker
-from dwd.healing.repair_worker import ReportWorker
-from dwd.healing.sample import SampleWorker
-from dwd.jobs.runner import JobRunner
-from dwd.jobs.sweep import FenceSweeper
+from dwd.cluster.events.build import reporter
+from dwd.cluster.sharding.context import ShardContext
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.restore.wiring import restore_workers
+from dwd.features.backup.wiring import dr_context, dr_workers
+from dwd.features.upgrade.wiring import NodeUpgrades
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
-from dwd.meta.rpc.audits import GrpcAudits
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.jobs.sweep import FenceSweeper
+from dwd.meta.rpc.state_check import GrpcStateCheck
 from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.deletion import DeletionWorker
 from dwd.meta.workers.liveness import LivenessWorker
@@ -44,17 +47,15 @@ from dwd.meta.workers.membership import MembershipWorker
 from dwd.meta.workers.scan import SCAN_PACE, ScanWorker
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.meta.workers.version import VersionWorker
+from dwd.net.discovery.finder import Finder
 from dwd.node.announce import AnnounceWorker
 from dwd.node.block_owner import MetaBlockOwner
 from dwd.node.block_reports import NodeBlockReports
+from dwd.node.context import NodeContext
 from dwd.node.control_topology import ControlTopology
-from dwd.node.depots import depots_on, open_remotes
-from dwd.node.dr.assembly import dr_parts, dr_workers
-from dwd.node.dr.restore import restore_workers
-from dwd.node.essentials import Essentials
-from dwd.node.finder import finder_of
+from dwd.node.discovery import discovery_worker
 from dwd.node.healing import follow_pace, open_healing, scrub_days, scrub_worker
-from dwd.node.job_parts import job_parts
+from dwd.node.job_context import build_job_context
 from dwd.node.jobs import NodeJobs
 from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.metadata import Metadata
@@ -62,24 +63,23 @@ from dwd.node.network import Network
 from dwd.node.object_workers import object_workers
 from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
+from dwd.node.remote_tiers import open_remotes, tiers_on
 from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
-from dwd.node.sharding import shard_parts, shard_workers
+from dwd.node.sharding import shard_context, shard_workers
 from dwd.node.storage import Storage
-from dwd.node.survival import survival_parts
-from dwd.node.upgrades import NodeUpgrades
+from dwd.node.survival import survival_context
 from dwd.objects.service import ObjectService
-from dwd.observability.history.query import MetricHistory
+from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.observability.query import MetricHistory
 from dwd.runtime.pacing import PACE_DEFAULT, PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 from dwd.runtime.workers import WorkerRunner
-from dwd.sharding.parts import ShardParts
-from dwd.transfer.depots import RemoteDepots
-from dwd.transfer.places import Places
 
 _log = structlog.get_logger("dwd.node")
 
@@ -114,14 +114,14 @@ PACES = {
     "objects.outbox": PACE_FULL,
 }
 """Of workers that do not go at the default pace: most of these spend their time waiting for others, and their delay is
-a group's risk. Repair is paced by the devices (dwd.devices.pacing)."""
+a group's risk. Repair is paced by the devices (dwd.blocks.devices.pacing)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Background:
     """`start` sets the workers to work, once the node knows its addresses."""
 
-    essentials: Essentials
+    node_context: NodeContext
     network: Network
     storage: Storage
     metadata: Metadata
@@ -129,17 +129,17 @@ class Background:
     store: ErasureBlockStore
     router: FragmentRouter
     catalogue: ClientCatalogue
-    healing: HealParts
+    healing: HealContext
     reports: NodeBlockReports
-    findings: Findings
+    findings: BadFragments
     scrub: ScrubWorker
     objects: ObjectService
-    depots: RemoteDepots
+    depots: RemoteTiers
     regions: NodeRegions
-    dr: DrParts
-    shards: ShardParts
+    dr: DrContext
+    shards: ShardContext
     jobs: NodeJobs
-    survival: SurvivalParts
+    survival: SurvivalContext
     upgrades: NodeUpgrades
     tasks: Tasks
     workers: WorkerRunner
@@ -148,39 +148,39 @@ class Background:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, essentials: Essentials, network: Network, storage: Storage, metadata: Metadata, history: MetricHistory
+        cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata, history: MetricHistory
     ) -> AsyncIterator[Background]:
         """Register the fragment service; nothing works yet."""
         async with AsyncExitStack() as stack:
-            topology = ControlTopology(essentials.identity.node_id, metadata.client.view)
-            FragmentServer(storage.fragments, essentials.clock).add_to(network.server, network.bulk)
-            remote = RemoteFragments(network.channels, essentials.clock, network.dialer)
+            topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
+            FragmentServer(storage.fragments, node_context.clock).add_to(network.server, network.bulk)
+            remote = RemoteFragments(network.channels, node_context.clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
-            remotes = await stack.enter_async_context(open_remotes(essentials, metadata.client))
-            depots = depots_on(essentials, metadata.client, remotes)
-            store = block_store(essentials, metadata.client, topology, router, depots)
+            remotes = await stack.enter_async_context(open_remotes(node_context, metadata.client))
+            depots = tiers_on(node_context, metadata.client, remotes)
+            store = block_store(node_context, metadata.client, topology, router, depots)
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
             healing = await stack.enter_async_context(
-                open_healing(essentials, network, storage, topology, store, router, catalogue)
+                open_healing(node_context, network, storage, topology, store, router, catalogue)
             )
-            context = await stack.enter_async_context(open_objects(essentials, metadata.client, store))
-            objects, findings = ObjectService(context), Findings()
-            tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: essentials.on_fatal(error)))
-            workers = WorkerRunner(tasks, essentials.clock, essentials.rng)
-            regions = await stack.enter_async_context(NodeRegions.open(essentials, network, context, tasks, workers))
+            context = await stack.enter_async_context(open_objects(node_context, metadata.client, store))
+            objects, findings = ObjectService(context), BadFragments()
+            tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
+            workers = WorkerRunner(tasks, node_context.clock, node_context.rng)
+            regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
-            places = Places(objects=objects, remotes=remotes, clock=essentials.clock)
-            dr = dr_parts(essentials, context, remotes, lambda: jobs.book)
-            shards = shard_parts(essentials, network, metadata, lambda: jobs.book)
+            places = BucketOpener(objects=objects, remotes=remotes, clock=node_context.clock)
+            dr = dr_context(node_context, context, remotes, lambda: jobs.book)
+            shards = shard_context(node_context, network, metadata, lambda: jobs.book)
             purges, region = PurgeRouter(topology, storage.fragments, remote), regions.parts
-            parts = job_parts(
-                essentials, network, metadata, topology, store, router, purges, places, region, dr, shards, history
+            parts = build_job_context(
+                node_context, network, metadata, topology, store, router, purges, places, region, dr, shards, history
             )
-            jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(essentials, parts))
+            jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(node_context, parts))
             yield cls(
-                essentials=essentials,
+                node_context=node_context,
                 network=network,
                 storage=storage,
                 metadata=metadata,
@@ -189,20 +189,20 @@ class Background:
                 router=router,
                 catalogue=catalogue,
                 healing=healing,
-                reports=_block_reports(essentials, storage, metadata, healing, catalogue, topology),
+                reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 findings=findings,
-                scrub=scrub_worker(essentials, storage, metadata.client.view, findings),
+                scrub=scrub_worker(node_context, storage, metadata.client.view, findings),
                 regions=regions,
                 objects=objects,
                 depots=depots,
                 dr=dr,
                 shards=shards,
                 jobs=jobs,
-                survival=survival_parts(essentials, metadata, parts.failover, jobs.book),
+                survival=survival_context(node_context, metadata, parts.failover, jobs.book),
                 upgrades=parts.upgrades,
                 tasks=tasks,
                 workers=workers,
-                finder=finder_of(essentials, network, metadata.host),
+                finder=discovery_worker(node_context, network, metadata.host),
             )
 
     def start(self, addresses: NodeAddresses) -> None:
@@ -222,14 +222,14 @@ class Background:
                 return
             unwatch()
             objects = object_workers(
-                self.essentials, self.metadata, self.catalogue, self.store, self.depots, self.tasks
+                self.node_context, self.metadata, self.catalogue, self.store, self.depots, self.tasks
             )
-            recovery = (*dr_workers(self.dr), *restore_workers(self.essentials, self.dr))
+            recovery = (*dr_workers(self.dr), *restore_workers(self.node_context, self.dr))
             survival = (self.survival.autopilot, self.survival.maintenance)
             for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *recovery, *survival):
                 self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
             self.healing.queue.on_offer = lambda: self.workers.wake(self.healing.worker.name)
-            follow_pace(view, self.storage, self.essentials.identity.node_id)
+            follow_pace(view, self.storage, self.node_context.identity.node_id)
             for name in WOKEN_BY_CONTROL:
                 view.watch(lambda name=name: self.workers.wake(name))  # type: ignore[misc]
             for name in (JobRunner.name, self.upgrades.tending.name):
@@ -240,17 +240,22 @@ class Background:
         self.regions.start(self.jobs.book)
 
     def _local_workers(self) -> tuple[Worker, ...]:
-        essentials, clocks = self.essentials, GrpcClocks(self.network.channels, self.essentials.clock)
+        node_context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
 
         async def removed(told_by: NodeId) -> None:
             error = await asyncio.to_thread(
-                write_removed, essentials.files, essentials.paths, essentials.identity, told_by, essentials.clock
+                write_removed,
+                node_context.files,
+                node_context.paths,
+                node_context.identity,
+                told_by,
+                node_context.clock,
             )
             _log.critical("this node was removed from its cluster", error=error.message, hint=error.hint)
-            essentials.on_fatal(error)
+            node_context.on_fatal(error)
 
         removal = RemovalWorker(
-            node=essentials.identity.node_id,
+            node=node_context.identity.node_id,
             topology=self.metadata.client.view.topology_or_none,
             addresses=self.network.membership.addresses,
             last_contact=self.metadata.host.last_contact,
@@ -269,84 +274,84 @@ class Background:
         )
 
     def _cluster_workers(self, addresses: NodeAddresses) -> tuple[Worker, ...]:
-        essentials, meta = self.essentials, self.metadata.client
+        node_context, meta = self.node_context, self.metadata.client
         return (
             AnnounceWorker(
-                node=essentials.identity.node_id,
+                node=node_context.identity.node_id,
                 meta=meta,
-                clock=essentials.clock,
+                clock=node_context.clock,
                 addresses=addresses,
-                domain=essentials.domain,
+                domain=node_context.domain,
                 devices=self.storage.devices.local,
                 believe=self.storage.devices.believe,
             ),
-            certificate_worker(essentials, self.network, self.metadata),
+            certificate_worker(node_context, self.network, self.metadata),
             LayoutWorker(
                 meta=meta,
                 topology=self.topology,
-                clock=essentials.clock,
-                settle_seconds=essentials.settings.blocks.layout_settle_seconds,
+                clock=node_context.clock,
+                settle_seconds=node_context.settings.blocks.layout_settle_seconds,
             ),
             RetireWorker(
-                meta=meta, clock=essentials.clock, after_seconds=essentials.settings.blocks.layout_retire_seconds
+                meta=meta, clock=node_context.clock, after_seconds=node_context.settings.blocks.layout_retire_seconds
             ),
             FenceWorker(local=self.storage.fragments, meta=meta),
             MembershipWorker(
-                node=essentials.identity.node_id,
+                node=node_context.identity.node_id,
                 host=self.metadata.host,
                 view=meta.view,
                 create_replica=partial(
-                    create_replica, self.network.channels, essentials.epochs, self.network.membership.addresses
+                    create_replica, self.network.channels, node_context.epochs, self.network.membership.addresses
                 ),
-                drop_replica=partial(drop_replica, self.network.channels, essentials.epochs),
-                clock=essentials.clock,
-                rng=essentials.rng,
+                drop_replica=partial(drop_replica, self.network.channels, node_context.epochs),
+                clock=node_context.clock,
+                rng=node_context.rng,
             ),
             LivenessWorker(
-                node=essentials.identity.node_id, client=meta, host=self.metadata.host, clock=essentials.clock
+                node=node_context.identity.node_id, client=meta, host=self.metadata.host, clock=node_context.clock
             ),
-            *shard_workers(essentials, self.network, self.metadata, self.shards),
+            *shard_workers(node_context, self.network, self.metadata, self.shards),
             VersionWorker(
-                host=self.metadata.host, client=meta, clock=essentials.clock, finalizing=self.upgrades.is_finalizing
+                host=self.metadata.host, client=meta, clock=node_context.clock, finalizing=self.upgrades.is_finalizing
             ),
-            UpkeepWorker(client=meta, clock=essentials.clock),
-            DeletionWorker(client=meta, clock=essentials.clock),
-            reporter(essentials.identity.node_id, meta, self.metadata.host, self.healing, essentials.clock),
+            UpkeepWorker(client=meta, clock=node_context.clock),
+            DeletionWorker(client=meta, clock=node_context.clock),
+            reporter(node_context.identity.node_id, meta, self.metadata.host, self.healing, node_context.clock),
             self.metadata.trail_parts.founder,
-            self.metadata.trail_parts.rooting,
+            self.metadata.trail_parts.root_signer,
             self.jobs.runner,
             self.upgrades.tending,
-            FenceSweeper(meta=meta, clock=essentials.clock),
+            FenceSweeper(meta=meta, clock=node_context.clock),
             ScanWorker(host=self.metadata.host, audit=self.metadata.audit),
             CheckpointWorker(
-                node=essentials.identity.node_id,
+                node=node_context.identity.node_id,
                 host=self.metadata.host,
                 client=meta,
                 audit=self.metadata.audit,
-                audits=GrpcAudits(self.network.channels),
-                clock=essentials.clock,
+                audits=GrpcStateCheck(self.network.channels),
+                clock=node_context.clock,
                 rescan=lambda: self.workers.wake(ScanWorker.name),
             ),
         )
 
     def _block_workers(self) -> tuple[Worker, ...]:
-        settings, clock = self.essentials.settings, self.essentials.clock
+        settings, clock = self.node_context.settings, self.node_context.clock
         view = self.metadata.client.view
         return (
             self.healing.walker,
             self.healing.worker,
-            LedgerWorker(self.healing.ledger, clock),
+            RepairLogWorker(self.healing.ledger, clock),
             SampleWorker(
                 catalogue=self.catalogue,
                 topology=self.topology,
                 fragments=self.router,
                 reports=self.store.reports,
-                period_days=partial(scrub_days, view, self.essentials.identity.node_id),
+                period_days=partial(scrub_days, view, self.node_context.identity.node_id),
                 clock=clock,
-                rng=self.essentials.rng,
+                rng=self.node_context.rng,
                 memory=self.store.background,
             ),
-            FindingWorker(
+            BadFragmentWorker(
                 findings=self.findings,
                 local=self.storage.fragments,
                 reports=self.store.reports,
@@ -381,10 +386,10 @@ class Background:
 
 
 def _block_reports(
-    essentials: Essentials,
+    node_context: NodeContext,
     storage: Storage,
     metadata: Metadata,
-    healing: HealParts,
+    healing: HealContext,
     catalogue: ClientCatalogue,
     topology: ControlTopology,
 ) -> NodeBlockReports:
@@ -395,5 +400,5 @@ def _block_reports(
         catalogue=catalogue,
         meta=metadata.client,
         topology=topology,
-        clock=essentials.clock,
+        clock=node_context.clock,
     )

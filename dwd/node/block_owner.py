@@ -12,7 +12,7 @@ from dwd.meta.client import MetaClient
 
 
 class MetaBlockOwner:
-    """Implements `dwd.healing.orphans.BlockOwner`."""
+    """Implements `dwd.blocks.healing.orphans.BlockOwner`."""
 
     def __init__(self, meta: MetaClient, catalogue: BlockCatalogue) -> None:
         self._meta = meta

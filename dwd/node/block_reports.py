@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from dwd.admin.context import DeviceReport, Exposure
+from dwd.api.admin.context import DeviceReport, Exposure
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
-from dwd.devices.device_facts import DeviceState
-from dwd.devices.service import LocalFragments
-from dwd.healing.walker import Walker
-from dwd.healing.whereabouts import Remaining, remaining_on
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.healing.walker import Walker
+from dwd.blocks.placement.topology import Topology
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
 from dwd.node.devices import DeviceSet
-from dwd.placement.topology import Topology
 
 PAGE_SECONDS = 60.0
 
 
 class NodeBlockReports:
-    """Implements `dwd.admin.context.BlockReports`."""
+    """Implements `dwd.api.admin.context.BlockReports`."""
 
     def __init__(
         self,

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, ReplicaId
+from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import AddNode, CreateAccessKey, CreateUser, InitialiseCluster, SetSetting
 from dwd.meta.core.control.operators import FOUNDER_SETTING, VERSION, founder_setting
@@ -19,12 +20,11 @@ from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
+from dwd.net.pki.identity import Identity
 from dwd.node.initialise import Bootstrap
 from dwd.node.paths import Paths
-from dwd.placement.settings import DEFAULT_PROFILE
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
-from dwd.security.identity import Identity
 
 BOOTSTRAP_SECONDS = 30.0
 FOUNDED_AT_ONCE = 8

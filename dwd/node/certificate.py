@@ -12,14 +12,14 @@ import asyncio
 from pathlib import Path
 from typing import Protocol
 
-from dwd.admin.context import CertificateStanding
+from dwd.api.admin.context import CertificateStatus
 from dwd.base.clock import Clock
-from dwd.observability.metrics import Audience, gauge
-from dwd.rpc.channels import CLOSE_GRACE_SECONDS
-from dwd.security import identity as identities
-from dwd.security.credentials import Credential
-from dwd.security.identity import Identity
-from dwd.security.renewal import Alarm, Life, alarm_of
+from dwd.net.pki import identity as identities
+from dwd.net.pki.credentials import Credential
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.renewal import Alarm, Life, alarm_of
+from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS
+from dwd.runtime.observability.metrics import Audience, gauge
 
 LEAVE_SECONDS_MAX = 3_600.0
 """How long what runs under the certificate before may go on."""
@@ -36,13 +36,13 @@ AUTHORITY_LEFT = gauge(
 )
 
 
-class Shown(Protocol):
+class TlsServer(Protocol):
     """The server, which presents the certificate to callers."""
 
     def renew(self, credential: Credential) -> None: ...
 
 
-class Calling(Protocol):
+class TlsClient(Protocol):
     """The channels, which use the certificate for outgoing calls."""
 
     def renew(self, credential: Credential, *, leave_seconds: float) -> None: ...
@@ -51,7 +51,9 @@ class Calling(Protocol):
 class NodeCertificate:
     """The identity in force. Owned by the event loop; `stop` when the node ends."""
 
-    def __init__(self, directory: Path, identity: Identity, clock: Clock, server: Shown, channels: Calling) -> None:
+    def __init__(
+        self, directory: Path, identity: Identity, clock: Clock, server: TlsServer, channels: TlsClient
+    ) -> None:
         self.identity = identity
         self.failing = ""
         self._directory = directory
@@ -64,12 +66,12 @@ class NodeCertificate:
         for unwatch in self._unwatch:
             unwatch()
 
-    def also_show(self, shown: Shown) -> None:
+    def also_show(self, shown: TlsServer) -> None:
         """Has one more listener told of every new certificate."""
         self._shown.append(shown)
 
-    def standing(self) -> CertificateStanding:
-        return CertificateStanding(
+    def standing(self) -> CertificateStatus:
+        return CertificateStatus(
             life=identities.certificate_life(self.identity),
             issuer=identities.issuer_name(self.identity),
             authorities=identities.authority_lives(self.identity),

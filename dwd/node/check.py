@@ -8,16 +8,16 @@ from collections.abc import Container, Iterator
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.config.check import check
-from dwd.config.faults import Fault
-from dwd.config.settings import Settings
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.offline.history import MigrationHistory
+from dwd.net.pki import identity
+from dwd.node.config.check import check
+from dwd.node.config.faults import Fault
+from dwd.node.config.settings import Settings
 from dwd.node.paths import Paths, check_owner, paths_of
 from dwd.runtime import portable
 from dwd.runtime.files import Files
 from dwd.runtime.processes import listening_ports, lock_holder
-from dwd.security import identity
-from dwd.upgrade.offline.catalogue import OFFLINE
-from dwd.upgrade.offline.ledger import Ledger
 
 
 def faults_of(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
@@ -49,6 +49,6 @@ def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
         return
     try:
         check_owner(files, paths, cluster=who.cluster_id, node=who.node_id)
-        Ledger(files, paths.migrations).require_known(OFFLINE)
+        MigrationHistory(files, paths.migrations).require_known(OFFLINE)
     except DwError as error:
         yield Fault(path="node.data_dir", message=error.message, hint=error.hint)

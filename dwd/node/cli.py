@@ -89,7 +89,7 @@ def init(
 ) -> None:
     """Create a cluster: its id, certificate authority, first operator and first access key. Starts nothing."""
     with importing():
-        from dwd.config.load import load
+        from dwd.node.config.load import load
         from dwd.node.initialise import initialise
         from dwd.runtime.clock import SystemClock, SystemRng
 
@@ -99,7 +99,7 @@ def init(
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
     if from_backup or identity or any(options.values()):
         from dwd.base.instants import interpretation, restore_point
-        from dwd.node.dr.from_backup import restore_order
+        from dwd.node.from_backup import restore_order
 
         options["at"] = restore_point(at, SystemClock().unix_ms())
         if note := interpretation("--at", at, options["at"]):
@@ -150,8 +150,8 @@ def join(
     """Make this machine a node of the cluster that issued the token. Starts nothing; repeating it is safe."""
     with importing():
         from dwd.base.ids import hex_id
-        from dwd.config.load import load
-        from dwd.node.joining import join as join_cluster
+        from dwd.node.config.load import load
+        from dwd.node.join import join as join_cluster
         from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
@@ -175,7 +175,7 @@ def join(
 def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--standby", hidden=True)] = False) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
     with importing():
-        from dwd.config.load import load_with_former_names
+        from dwd.node.config.load import load_with_former_names
         from dwd.node.main import run_daemon
         from dwd.node.standby import stand_by
 
@@ -204,7 +204,7 @@ def recover(
     from datetime import UTC, datetime
 
     from dwd.base.ids import hex_id
-    from dwd.config.load import load
+    from dwd.node.config.load import load
     from dwd.node.ownership import become_owner
     from dwd.node.recover_identity import recover_identity
     from dwd.runtime.clock import SystemClock
@@ -242,7 +242,7 @@ def operator_issue(
 
     Run it on a node as root or as the daemon's user: it proves itself with the node's key.
     """
-    from dwd.config.load import load
+    from dwd.node.config.load import load
     from dwd.node.operator_issue import issue
     from dwd.runtime.clock import SystemClock
 
@@ -259,10 +259,10 @@ def operator_issue(
 @app.command("check-config")
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Say everything that is wrong with the settings and with what they point at; exit 2 if anything is."""
-    from dwd.config.descriptors import described, shares
-    from dwd.config.faults import refuse
-    from dwd.config.load import load_with_faults
     from dwd.node.check import faults_of
+    from dwd.node.config.descriptors import described, fd_budget
+    from dwd.node.config.faults import refuse
+    from dwd.node.config.load import load_with_faults
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
 
@@ -280,7 +280,7 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
             say(str(fault))
         about = config or "no file given: the defaults and DWD_ variables"
         count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
-        say(described(shares(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
+        say(described(fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
         say(f"{about}: {count}" if faults else f"{about}: the settings are good")
     if faults:
         raise typer.Exit(Exit.USAGE)
@@ -289,7 +289,7 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
 @app.command("config")
 def show_config() -> None:
     """Print a settings file that explains every key, with the defaults."""
-    from dwd.config.document import document
+    from dwd.node.config.document import document
 
     say(document().rstrip("\n"))
 

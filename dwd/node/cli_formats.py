@@ -15,17 +15,17 @@ from dwd.node.cli_io import ConfigOption, JsonFlag, say
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
-    from dwd.config.settings import Settings
-    from dwd.node.trial import Verdict
-    from dwd.upgrade.offline.migrator import Run
+    from dwd.features.upgrade.offline.migrator import Run
+    from dwd.node.config.settings import Settings
+    from dwd.node.trial import TrialResult
 
 
 def about(as_json: JsonFlag = False) -> None:
     """Say which release this is, which clusters it runs, and which formats and migrations it has."""
     with importing():
         from dwd.base.releases import SERIES, THIS, THIS_SERIES
+        from dwd.net.rpc.wire_versions import WIRE
         from dwd.node.formats import FORMATS, MIGRATIONS
-        from dwd.rpc.wire_versions import WIRE
 
     facts = {
         "release": str(THIS),
@@ -61,7 +61,7 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """
     with importing():
         from dwd.base.version import VERSION
-        from dwd.config.load import load
+        from dwd.node.config.load import load
 
     settings = load(config, os.environ)
     verdict = _tried(settings)
@@ -84,8 +84,8 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """
     with importing():
         from dwd.base.releases import THIS, THIS_SERIES
-        from dwd.config.load import load_with_faults
         from dwd.node.check import faults_of
+        from dwd.node.config.load import load_with_faults
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.os_files import OsFiles
 
@@ -98,12 +98,12 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         raise typer.Exit(Exit.USAGE)
 
 
-def _tried(settings: Settings) -> Verdict:
+def _tried(settings: Settings) -> TrialResult:
     with importing():
         from dwd.node.ownership import become_owner
         from dwd.node.trial import Trial
-        from dwd.observability import logs
         from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.observability import logs
         from dwd.runtime.os_files import OsFiles
 
     logs.configure(level=logs.Level.ERROR, node=settings.node.name, as_json=None)

@@ -27,8 +27,8 @@ def prepare(
 ) -> None:
     """Found the cluster in the first pod, and join it in the others. Starts nothing; repeating it is safe."""
     with importing():
-        from dwd.config.load import load
-        from dwd.kubernetes.api import PodApi
+        from dwd.features.upgrade.kubernetes.api import PodApi
+        from dwd.node.config.load import load
         from dwd.node.pod import Preparation, in_zone_of
         from dwd.runtime.clock import SystemClock, SystemRng
         from dwd.runtime.private_files import write_private
@@ -52,9 +52,9 @@ def examine(
     """Report this release, and why it could not run in this pod, to the upgrade that asks."""
     from dwd.base.installation import Fitness
     from dwd.base.releases import THIS_SERIES
-    from dwd.config.load import load
-    from dwd.kubernetes.core import examining
+    from dwd.features.upgrade.kubernetes.core import release_check
     from dwd.node.check import faults_of
+    from dwd.node.config.load import load
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
     from dwd.runtime.system_errors import translated
@@ -65,6 +65,6 @@ def examine(
         faults = (" ".join(error.message.split()),)
     say("\n".join(faults) or "the settings are good")
     try:
-        report.write_bytes(examining.report(Fitness(series=THIS_SERIES, faults=faults)))
+        report.write_bytes(release_check.report(Fitness(series=THIS_SERIES, faults=faults)))
     except OSError as error:
         raise translated(error, f"writing {report}") from error

@@ -14,7 +14,7 @@ from dwd.node.cli_io import say
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
-    from dwd.config.settings import Settings
+    from dwd.node.config.settings import Settings
 
 
 def quickstart(

@@ -15,8 +15,8 @@ from dwd.node.cli_io import ConfigOption, JsonFlag, say, seconds_option
 from dwd.runtime.importing import importing
 
 if TYPE_CHECKING:
-    from dwd.slots.installing import Shelved
-    from dwd.slots.link import ActiveLink
+    from dwd.features.upgrade.slots.installer import InstallResult
+    from dwd.features.upgrade.slots.link import ActiveLink
 
 SLOTS = Path("/opt/dwd/slots")
 
@@ -30,8 +30,8 @@ def keygen(
     file: Annotated[Path, typer.Argument(help="Where the private key goes.")], as_json: JsonFlag = False
 ) -> None:
     """Make a key to sign artefacts with. Its public key goes to FILE.pub."""
+    from dwd.net.keys.signing_keys import write_signing_key
     from dwd.runtime.private_files import write_private
-    from dwd.security.signing_keys import write_signing_key
 
     key, public = write_signing_key(file), Path(f"{file}.pub")
     write_private(public, f"{key}\n".encode(), mode=0o644)
@@ -48,8 +48,8 @@ def pack(
 ) -> None:
     """Pack a release and its libraries into one signed file."""
     from dwd.base.units import counted
-    from dwd.security.signing_keys import read_signing_key
-    from dwd.slots import artefact
+    from dwd.features.upgrade.slots import artefact
+    from dwd.net.keys.signing_keys import read_signing_key
 
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
@@ -64,9 +64,9 @@ def trust(
     as_json: JsonFlag = False,
 ) -> None:
     """Allow artefacts that this key has signed to be installed here. Run it as root."""
-    from dwd.slots.shelf import Shelf
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    changed = Shelf(slots).trust(file)
+    changed = ReleaseDirectory(slots).trust(file)
     said = f"{file.stem} is trusted {'now' if changed else 'already'}"
     say(json.dumps({"key": file.stem, "changed": changed}) if as_json else said)
 
@@ -81,10 +81,10 @@ def install(
     as_json: JsonFlag = False,
 ) -> None:
     """Install a release beside the others. Run it as root. It starts nothing, and repeating it is safe."""
-    from dwd.slots import installing
-    from dwd.slots.shelf import Shelf
+    from dwd.features.upgrade.slots import installer
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    _tell_shelved(installing.install(Shelf(slots), artefact, libraries=libraries), as_json=as_json)
+    _tell_shelved(installer.install(ReleaseDirectory(slots), artefact, libraries=libraries), as_json=as_json)
 
 
 @app.command(epilog="Example: dwd slot adopt /opt/dwd")
@@ -94,13 +94,13 @@ def adopt(
     as_json: JsonFlag = False,
 ) -> None:
     """Make a slot of an installation that is there already, by a link. Run it as root."""
-    from dwd.slots import installing
-    from dwd.slots.shelf import Shelf
+    from dwd.features.upgrade.slots import installer
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    _tell_shelved(installing.adopt(Shelf(slots), environment), as_json=as_json)
+    _tell_shelved(installer.adopt(ReleaseDirectory(slots), environment), as_json=as_json)
 
 
-def _tell_shelved(done: Shelved, *, as_json: bool) -> None:
+def _tell_shelved(done: InstallResult, *, as_json: bool) -> None:
     facts = {"release": str(done.slot.release), "path": str(done.slot.path), "changed": done.changed}
     said = f"{done.slot.release} is {'now' if done.changed else 'already'} in {done.slot.path}"
     say(json.dumps(facts) if as_json else said)
@@ -109,11 +109,11 @@ def _tell_shelved(done: Shelved, *, as_json: bool) -> None:
 @app.command("list", epilog="Example: dwd slot list --config /etc/dwd/dwd.toml")
 def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
     """Show the installed releases, which of them is active, and how it has fared."""
-    from dwd.config.load import load_leniently
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+    from dwd.node.config.load import load_leniently
     from dwd.node.slot_listing import listing_of
-    from dwd.slots.shelf import Shelf
 
-    listing = listing_of(load_leniently(config, os.environ), Shelf(slots))
+    listing = listing_of(load_leniently(config, os.environ), ReleaseDirectory(slots))
     say(json.dumps(listing.document()) if as_json else listing.text())
 
 
@@ -130,17 +130,19 @@ def activate(
     It does not look at the other nodes. `dwctl upgrade start` switches a whole cluster safely.
     """
     from dwd.base.releases import Release
-    from dwd.config.load import load_leniently
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node import activation
+    from dwd.node.config.load import load_leniently
     from dwd.node.ownership import become_owner
     from dwd.runtime.clock import SystemClock
-    from dwd.slots.shelf import Shelf
 
     wanted, settings = Release.parse(release), load_leniently(config, os.environ)
     become_owner(settings.node.identity_dir)
     report = (lambda _: None) if as_json else say
     serves = asyncio.run(
-        activation.activate(settings, config, Shelf(slots), wanted, force=force, clock=SystemClock(), report=report)
+        activation.activate(
+            settings, config, ReleaseDirectory(slots), wanted, force=force, clock=SystemClock(), report=report
+        )
     )
     said = f"{wanted} serves" if serves else f"{wanted} is active, and no supervisor runs\nnext: dwd slot run"
     say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)
@@ -156,30 +158,30 @@ def remove(
 ) -> None:
     """Remove a release that is neither active nor in use. Run it as root."""
     from dwd.base.releases import Release
-    from dwd.slots import pruning
+    from dwd.features.upgrade.slots import cleanup
 
     wanted, link = Release.parse(release), _link(config, slots)
-    pruning.remove(link.shelf, link.read(), wanted, force=force)
+    cleanup.remove(link.release_dir, link.read(), wanted, force=force)
     say(json.dumps({"removed": [str(wanted)]}) if as_json else f"removed {wanted}")
 
 
 @app.command(epilog="Example: dwd slot prune --config /etc/dwd/dwd.toml")
 def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
     """Remove the releases that are older than the active one and than the way back. Run it as root."""
-    from dwd.slots import pruning
+    from dwd.features.upgrade.slots import cleanup
 
     link = _link(config, slots)
-    removed = [str(release) for release in pruning.prune(link.shelf, link.read())]
+    removed = [str(release) for release in cleanup.prune(link.release_dir, link.read())]
     say(json.dumps({"removed": removed}) if as_json else f"removed {', '.join(removed) or 'nothing'}")
 
 
 def _link(config: Path | None, slots: Path) -> ActiveLink:
-    from dwd.config.load import load_leniently
+    from dwd.features.upgrade.slots.link import ActiveLink
+    from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+    from dwd.node.config.load import load_leniently
     from dwd.node.paths import paths_of
-    from dwd.slots.link import ActiveLink
-    from dwd.slots.shelf import Shelf
 
-    return ActiveLink(paths_of(load_leniently(config, os.environ)).slot, Shelf(slots))
+    return ActiveLink(paths_of(load_leniently(config, os.environ)).slot, ReleaseDirectory(slots))
 
 
 @app.command(epilog="Example: dwd slot run --config /etc/dwd/dwd.toml")
@@ -196,21 +198,21 @@ def run(
     """Run the active release until SIGTERM or SIGINT. Restart it when it ends, and switch when the cluster says so."""
     with importing():
         from dwd.base.releases import Release
-        from dwd.config.load import load_leniently
+        from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+        from dwd.features.upgrade.slots.supervisor import Timeouts
+        from dwd.node.config.load import load_leniently
         from dwd.node.supervision import configure_log, supervise
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import notifier_from
-        from dwd.slots.shelf import Shelf
-        from dwd.slots.supervisor import Patience
 
     settings = load_leniently(config, os.environ)
     configure_log(settings)
     supervising = supervise(
         settings,
         config,
-        Shelf(slots),
+        ReleaseDirectory(slots),
         initial=Release.parse(initial) if initial else None,
-        patience=Patience(ready_seconds=ready_seconds, probation_seconds=probation_seconds, stop_seconds=stop_seconds),
+        patience=Timeouts(ready_seconds=ready_seconds, probation_seconds=probation_seconds, stop_seconds=stop_seconds),
         notifier=notifier_from(os.environ),
         clock=SystemClock(),
     )

@@ -8,14 +8,14 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
-from dwd.config.settings import Settings
 from dwd.meta.view import ControlView
-from dwd.observability import increments, sampling
+from dwd.node.config.settings import Settings
+from dwd.runtime.observability import increments, sampling
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 if TYPE_CHECKING:
-    from dwd.observability.otlp.sender import Sender
+    from dwd.runtime.observability.otlp.sender import Sender
 
 
 @asynccontextmanager
@@ -25,7 +25,7 @@ async def tracing_to_collector(settings: Settings, view: ControlView) -> AsyncIt
     if not wanted.otlp_endpoint:
         yield None
         return
-    from dwd.observability.otlp.sender import Sender  # noqa: PLC0415 - most daemons do not pay for the SDK
+    from dwd.runtime.observability.otlp.sender import Sender  # noqa: PLC0415 - most daemons do not pay for the SDK
 
     sender = Sender(wanted.otlp_endpoint, node=settings.node.name)
 
@@ -52,7 +52,7 @@ class MetricsPush:
         self._began_ms = clock.unix_ms()
 
     async def work(self) -> Progress:
-        from dwd.observability.otlp.points import Period, collect  # noqa: PLC0415 - as above
+        from dwd.runtime.observability.otlp.points import Period, collect  # noqa: PLC0415 - as above
 
         await increments.gather()
         period = Period(began_ns=self._began_ms * 1_000_000, now_ns=self._clock.unix_ms() * 1_000_000)

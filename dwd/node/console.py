@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from urllib.parse import urlsplit
 
-from dwd.admin.context import AdminContext
+from dwd.api.admin.context import AdminContext
+from dwd.api.console.context import ConsoleContext
+from dwd.api.console.mount import Console
+from dwd.api.console.options import ROOT, ConsoleOptions
+from dwd.api.console.rpc.servicer import ConsoleServicer
+from dwd.api.console.sessions import Links
+from dwd.api.rest.authentication import ControlTokens
+from dwd.api.rest.server import RestServer
 from dwd.base.ids import hex_id
-from dwd.config.settings import Settings
-from dwd.config.values import Address
-from dwd.console.means import Means
-from dwd.console.mount import Console
-from dwd.console.options import ROOT, ConsoleOptions
-from dwd.console.rpc.servicer import ConsoleServicer
-from dwd.console.sessions import Links
-from dwd.doors.seam import Seam
-from dwd.rest.authentication import ControlTokens
-from dwd.rest.server import RestServer
+from dwd.net.middleware.chain import Middleware
+from dwd.node.config.settings import Settings
+from dwd.runtime.config.values import Address
 
 
 def mount_console(
-    rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], seam: Seam
+    rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], middleware: Middleware
 ) -> None:
     """Serves the console from the admin listener, unless the settings switch it off."""
     if not settings.console.enabled:
@@ -43,7 +43,7 @@ def mount_console(
         idle_seconds=settings.console.idle_minutes * 60,
     )
     rest.mounts[ROOT] = Console(
-        Means(
+        ConsoleContext(
             options=options,
             clock=context.clock,
             servicers=servicers,
@@ -51,7 +51,7 @@ def mount_console(
             tokens=ControlTokens(meta.view, meta.freshness),
             role_of=context.role_of,
             ensure_fresh=meta.freshness.ensure,
-            seam=seam,
+            middleware=middleware,
             logoff_seconds=context.compliance.sessions.logoff_seconds,
         )
     )

@@ -7,17 +7,17 @@ from collections.abc import Mapping
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, stamp_ms
 from dwd.base.policy import Goal
+from dwd.blocks.placement.core.layout import Layout, decode_layout
+from dwd.blocks.placement.goals import GOAL
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.meta.view import ControlView
-from dwd.placement.core.layout import Layout, decode_layout
-from dwd.placement.goals import GOAL
-from dwd.placement.topology import DeviceHealth, DeviceView
 
 
 class ControlTopology:
-    """Implements `dwd.placement.topology.Topology`; rebuilt when control's snapshot object changes."""
+    """Implements `dwd.blocks.placement.topology.Topology`; rebuilt when control's snapshot object changes."""
 
     def __init__(self, node: NodeId, view: ControlView) -> None:
         self._node = node

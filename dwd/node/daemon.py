@@ -16,13 +16,12 @@ from contextlib import AsyncExitStack
 import structlog
 
 from dwd.base.ids import hex_id
-from dwd.config.settings import Settings
+from dwd.features.metrics.wiring import NodeHistory
 from dwd.node.background import Background
 from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
 from dwd.node.collector import MetricsPush, tracing_to_collector
-from dwd.node.essentials import Essentials, essentials_of
-from dwd.node.farewell import Farewell
-from dwd.node.history import NodeHistory
+from dwd.node.config.settings import Settings
+from dwd.node.context import NodeContext, load_context
 from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
@@ -30,8 +29,9 @@ from dwd.node.network import Network
 from dwd.node.offline import migrated
 from dwd.node.ports import Ports
 from dwd.node.recoveries import audit as audit_recovery
+from dwd.node.shutdown import GracefulShutdown
 from dwd.node.storage import Storage
-from dwd.node.window import watching_window
+from dwd.node.version_guard import guard_version
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
 from dwd.runtime.tasks import Tasks
@@ -59,64 +59,64 @@ class Daemon:
         self._notifier = notifier
         self._stack = AsyncExitStack()
         self._listeners: Listeners | None = None
-        self._farewell: Farewell | None = None
+        self._shutdown: GracefulShutdown | None = None
         self.failure: BaseException | None = None
 
     async def start(self) -> None:
         """Returns once everything listens; readiness comes when the cluster is reached. Raises DwError."""
         stack = self._stack
-        essentials = essentials_of(self._settings, self._ports, self._fail)
-        stack.callback(essentials.claim.release)
+        node_context = load_context(self._settings, self._ports, self._fail)
+        stack.callback(node_context.claim.release)
         tasks = await stack.enter_async_context(Tasks("node", self._task_failed))
-        lag = LoopLag(essentials.clock)
+        lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")
-        network = await stack.enter_async_context(Network.open(essentials))
+        network = await stack.enter_async_context(Network.open(node_context))
         await network.require_alone()
-        await network.require_compatible_peers(essentials)
-        await stack.enter_async_context(migrated(essentials))
-        storage = await stack.enter_async_context(Storage.open(essentials))
-        metadata = await stack.enter_async_context(Metadata.open(essentials, network, storage.log))
-        window = await stack.enter_async_context(watching_window(essentials, metadata))
-        audit_recovery(essentials.files, essentials.paths, essentials.identity.credential, metadata.trail)
-        history = await stack.enter_async_context(NodeHistory.open(essentials, network, metadata))
+        await network.require_compatible_peers(node_context)
+        await stack.enter_async_context(migrated(node_context))
+        storage = await stack.enter_async_context(Storage.open(node_context))
+        metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
+        window = await stack.enter_async_context(guard_version(node_context, metadata))
+        audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
+        history = await stack.enter_async_context(NodeHistory.open(node_context, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
         background = await stack.enter_async_context(
-            Background.open(essentials, network, storage, metadata, history.cluster)
+            Background.open(node_context, network, storage, metadata, history.cluster)
         )
-        farewell = Farewell(essentials, metadata, background.survival.door, tasks)
+        shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
         listeners = await stack.enter_async_context(
-            Listeners.open(essentials, network, metadata, background, history, lag, farewell)
+            Listeners.open(node_context, network, metadata, background, history, lag, shutdown)
         )
         self._listeners = listeners
-        bootstrap = load_bootstrap(essentials.paths, essentials.identity)
+        bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         if bootstrap is not None:
-            await found_groups(metadata.host, essentials.identity, bootstrap, essentials.rng)
+            await found_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
             await propose_cluster(
                 metadata.client,
-                essentials.identity,
+                node_context.identity,
                 bootstrap,
                 addresses=listeners.addresses,
-                domain=essentials.domain,
-                clock=essentials.clock,
-                paths=essentials.paths,
+                domain=node_context.domain,
+                clock=node_context.clock,
+                paths=node_context.paths,
             )
-            await raise_versions(metadata.client, bootstrap, essentials.clock)
+            await raise_versions(metadata.client, bootstrap, node_context.clock)
             await metadata.trail_parts.founder.work()
         background.workers.add(history.worker)
         background.workers.add(window)
         background.start(listeners.addresses)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
-            background.workers.add(MetricsPush(collector, self._settings, essentials.clock))
-        self._farewell = farewell
-        _ = tasks.spawn(self._report_ready(essentials, listeners), name="readiness")
+            background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
+        self._shutdown = shutdown
+        _ = tasks.spawn(self._report_ready(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
             _ = tasks.spawn(self._ping(), name="watchdog")
 
     async def stop(self) -> None:
         """Takes leave of clients and peers, and then stops everything that was started, last first."""
         async with self._stack:
-            if self._farewell is not None:
-                await self._farewell.begin(failed=self.failure is not None)
+            if self._shutdown is not None:
+                await self._shutdown.begin(failed=self.failure is not None)
 
     def listening(self) -> dict[str, str]:
         """Return what to log: where this node listens, and who it is."""
@@ -140,10 +140,10 @@ class Daemon:
         _log.error("a task of the node failed", task=name)
         self._fail(error)
 
-    async def _report_ready(self, essentials: Essentials, listeners: Listeners) -> None:
+    async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
         while not listeners.health.started().passed:  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)
-        self._notifier.ready(f"node {essentials.settings.node.name} serves S3 on {listeners.addresses.s3}")
+        self._notifier.ready(f"node {node_context.settings.node.name} serves S3 on {listeners.addresses.s3}")
         _log.info("ready")
 
     async def _ping(self) -> None:

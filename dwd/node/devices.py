@@ -22,14 +22,14 @@ import structlog
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, hex_id, parse_hex_id
-from dwd.config.sections import Device as DeviceSettings
-from dwd.devices.device import Device
-from dwd.devices.device_facts import DeviceOptions, DeviceState
-from dwd.devices.marker import MARKER, Marker, format_device, read_marker
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
+from dwd.blocks.devices.marker import MARKER, Marker, format_device, read_marker
 from dwd.node.announce import LocalDevice, weight_of
 from dwd.node.paths import Paths
-from dwd.node.starts import Starts
+from dwd.node.starts import StartTokens
 from dwd.runtime import portable
+from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
 
@@ -38,7 +38,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Known:
+class KnownDevice:
     """The device and mount point that a directory had when it was last healthy."""
 
     device: DeviceId
@@ -47,7 +47,7 @@ class Known:
 
 
 @dataclass(slots=True, kw_only=True)
-class Slot:
+class DeviceDir:
     """A configured directory. If `device` is None, it is out of service for `reason`. `id` is the expected device."""
 
     path: Path
@@ -66,7 +66,7 @@ class Slot:
 class DeviceSet:
     """All devices of this node, in the order of the settings."""
 
-    def __init__(self, slots: list[Slot], starts: Starts) -> None:
+    def __init__(self, slots: list[DeviceDir], starts: StartTokens) -> None:
         self.slots = slots
         self._starts = starts
 
@@ -85,7 +85,7 @@ class DeviceSet:
         return tuple(_local(slot, slot.id) for slot in self.slots if slot.id is not None)
 
 
-def _local(slot: Slot, device: DeviceId) -> LocalDevice:
+def _local(slot: DeviceDir, device: DeviceId) -> LocalDevice:
     failed, read_only = slot.reason, ""
     if slot.device is not None:
         failed = "" if slot.device.serves else slot.device.reason or slot.device.state.value
@@ -119,7 +119,7 @@ class DeviceSetup:
     volume_bytes: int
     reserve_share: float
     data_is_fresh: bool
-    starts: Starts
+    starts: StartTokens
     on_failed: Callable[[DeviceId, DwError], None]
 
 
@@ -131,7 +131,7 @@ class DeviceOpener:
         self._known = _load_known(setup.paths)
         self._pools: dict[Path, Executor] = {}
         self.slots = [
-            Slot(
+            DeviceDir(
                 path=settings.path,
                 share=settings.weight,
                 zone=settings.zone,
@@ -141,7 +141,7 @@ class DeviceOpener:
             for settings in configured
         ]
 
-    async def open(self, slot: Slot) -> None:
+    async def open(self, slot: DeviceDir) -> None:
         """Open the directory into its slot. A slot that cannot serve says why.
 
         Raises Conflict (another daemon has it) and VersionRefused (another cluster's, a later format): those are
@@ -159,7 +159,7 @@ class DeviceOpener:
         if slot.device is None:
             _log.error("device out of service", path=str(slot.path), reason=slot.reason)
 
-    async def _open(self, slot: Slot) -> None:
+    async def _open(self, slot: DeviceDir) -> None:
         setup, before = self._setup, self._known.get(str(slot.path))
         pool = self._pool(slot)
         marker, given_up, made = await asyncio.get_running_loop().run_in_executor(pool, _mark, setup, slot.path, before)
@@ -182,14 +182,16 @@ class DeviceOpener:
         try:
             slot.suspect = await device.run(lambda: _suspicion(setup, device, made=made))
             slot.capacity_bytes = (await device.run(lambda: setup.files.free_bytes(slot.path)))[1]
-            self._known[str(slot.path)] = Known(device=device.id, mount=await device.run(lambda: _mount_of(slot.path)))
+            self._known[str(slot.path)] = KnownDevice(
+                device=device.id, mount=await device.run(lambda: _mount_of(slot.path))
+            )
         except BaseException:
             await device.close()
             raise
         _save_known(setup.paths, self._known)
         slot.device = device
 
-    async def is_back(self, slot: Slot) -> bool:
+    async def is_back(self, slot: DeviceDir) -> bool:
         """Whether the marker of a directory out of service can be seen: an empty one is taken as a new device only at
         a start, where somebody meant it.
         """
@@ -200,7 +202,7 @@ class DeviceOpener:
         except DwError:
             return False
 
-    def _pool(self, slot: Slot) -> Executor:
+    def _pool(self, slot: DeviceDir) -> Executor:
         if slot.path not in self._pools:
             self._pools[slot.path] = self._setup.make_pool()
         return self._pools[slot.path]
@@ -232,7 +234,7 @@ def _suspicion(setup: DeviceSetup, device: Device, *, made: bool) -> str:
     return ""
 
 
-def _mark(setup: DeviceSetup, path: Path, before: Known | None) -> tuple[Marker, tuple[DeviceId, ...], bool]:
+def _mark(setup: DeviceSetup, path: Path, before: KnownDevice | None) -> tuple[Marker, tuple[DeviceId, ...], bool]:
     """Return the directory's marker, the devices given up by it, and whether it was made now for a new device."""
     if setup.files.exists(path / MARKER):
         marker = read_marker(setup.files, path, setup.cluster)
@@ -245,7 +247,7 @@ def _mark(setup: DeviceSetup, path: Path, before: Known | None) -> tuple[Marker,
     return format_device(setup.files, path, setup.cluster, setup.rng), (before.device,), True
 
 
-def _refuse_unmounted(setup: DeviceSetup, path: Path, before: Known) -> None:
+def _refuse_unmounted(setup: DeviceSetup, path: Path, before: KnownDevice) -> None:
     """Raise StorageFailed unless the directory was plainly emptied or replaced."""
     if before.mount != _ROOT and before.mount != _mount_of(path):
         raise StorageFailed(
@@ -279,19 +281,19 @@ def _is_mounted(path: Path) -> bool:
     return os.path.ismount(path)
 
 
-def _load_known(paths: Paths) -> dict[str, Known]:
+def _load_known(paths: Paths) -> dict[str, KnownDevice]:
     """Read what is remembered; nothing when it cannot be read: markers on the devices then speak for themselves."""
     try:
         document = json.loads(paths.known_devices.read_text())
         return {
-            path: Known(device=DeviceId(parse_hex_id(entry["device"])), mount=Path(entry["mount"]))
+            path: KnownDevice(device=DeviceId(parse_hex_id(entry["device"])), mount=Path(entry["mount"]))
             for path, entry in document.items()
         }
     except (OSError, ValueError, KeyError, TypeError, AttributeError, DwError):
         return {}
 
 
-def _save_known(paths: Paths, known: dict[str, Known]) -> None:
+def _save_known(paths: Paths, known: dict[str, KnownDevice]) -> None:
     document = {path: {"device": hex_id(k.device), "mount": str(k.mount)} for path, k in sorted(known.items())}
     content = json.dumps(document, indent=2).encode() + b"\n"
     if not portable.exists(paths.known_devices) or paths.known_devices.read_bytes() != content:

@@ -1,5 +1,5 @@
 """Where nodes are and who may call: answered from this node's copy of control, and before there is one, from what the
-join reply said (kept in peers.json). A newer address that a node told itself comes first (dwd.addresses).
+join reply said (kept in peers.json). A newer address that a node told itself comes first (dwd.net.discovery).
 """
 
 from __future__ import annotations
@@ -7,14 +7,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
-from dwd.addresses.core.hints import Hints
-from dwd.admin.access import METHODS, NODE_SERVICES, Access, require_method
+from dwd.api.plugins.access import METHODS, NODE_SERVICES, Access, require_method
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
+from dwd.net.discovery.core.hints import Hints
+from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.removal import refuse_removed
-from dwd.security.peers import Peer, PeerKind
 
 NOT_LISTED = Access()
 ADMITTED_BY = "an admin admits operators with `dwctl operator add`; on a node's host `dwd operator-issue` does"
@@ -22,7 +22,7 @@ NEWER = "use the directory that was written last for this operator, or have a ne
 
 
 class Membership:
-    """Implements `dwd.rpc` Directory and Admission. `update` gives it the newest view of control."""
+    """Implements `dwd.net.rpc` Directory and Admission. `update` gives it the newest view of control."""
 
     def __init__(self, own: NodeId, peers: Mapping[NodeId, str], hints: Hints | None = None) -> None:
         self._own = own
@@ -108,7 +108,7 @@ class Membership:
         return row.role
 
     def check(self, peer: Peer, method: str) -> None:
-        """Refuse who may not call the method, by `dwd.admin.access`. Raises PermissionDenied, and Unavailable
+        """Refuse who may not call the method, by `dwd.api.plugins.access`. Raises PermissionDenied, and Unavailable
         meta.control_stale for what operators may not do by a copy of control that is too old.
 
         Nodes are admitted by the newest members known here, however old: by way of them a copy becomes fresh again.

@@ -8,16 +8,16 @@ from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.config.faults import Fault
-from dwd.config.load import load_with_faults
-from dwd.config.settings import supervisor_clashes
+from dwd.features.upgrade.slots.examiner import Examiner
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+from dwd.node.config.faults import Fault
+from dwd.node.config.load import load_with_faults
+from dwd.node.config.settings import supervisor_clashes
 from dwd.node.paths import Paths
-from dwd.slots.examining import Examiner
-from dwd.slots.shelf import Shelf
 
 
-def examiner_of(config: Path | None, shelf: Shelf, paths: Paths, clock: Clock) -> Examiner:
-    return Examiner(shelf, config, marker=paths.owner, own_faults=partial(clashes, config), clock=clock)
+def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:
+    return Examiner(release_dir, config, marker=paths.owner, own_faults=partial(clashes, config), clock=clock)
 
 
 def clashes(config: Path | None) -> list[Fault]:

@@ -9,12 +9,12 @@ from functools import cache
 import google_crc32c
 from google.protobuf.internal import api_implementation
 
+from dwd.api.s3.native_crc64 import native_update
 from dwd.blocks.isal import IsalMath, fragment_math
-from dwd.connections.http import counts_acknowledged_bytes
-from dwd.diagnosis.core.machine import Fallback
-from dwd.gateway.native_crc64 import native_update
+from dwd.features.diagnosis.core.machine import Fallback
+from dwd.features.sql.worker import landlock
+from dwd.net.http.http import counts_acknowledged_bytes
 from dwd.runtime.allocator import can_trim
-from dwd.sql.worker import landlock
 
 
 @cache

@@ -4,27 +4,29 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.audit import spool
-from dwd.base import evidence_packages, header_format
-from dwd.base.audit import acts
-from dwd.base.audit import records as audit_records
-from dwd.devices import marker, scrubber
-from dwd.devices.volumes import fragment, index
-from dwd.dr.repository.core import keys as repository
-from dwd.healing import ledger
-from dwd.journal import segments
+from dwd.base import header_format
+from dwd.base.formats import evidence_packages
+from dwd.base.formats.audit import events
+from dwd.base.formats.audit import records as audit_records
+from dwd.blocks.devices import marker, scrubber
+from dwd.blocks.devices.volumes import fragment, index
+from dwd.blocks.healing import repair_log
+from dwd.blocks.placement.core import layout
+from dwd.features.audit.recording import spool
+from dwd.features.backup.repository.core import keys as repository
+from dwd.features.metrics import archive, codec
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.slots.core import manifest
 from dwd.meta.core.migrations import catalogue
 from dwd.meta.core.shard import extents
 from dwd.meta.store import database
+from dwd.net.keys import boxes, data_keys, node_encryption
+from dwd.net.pki import identity
 from dwd.node import data_marker, removal
 from dwd.objects.core import records as object_records
-from dwd.observability.history import archive, packing
-from dwd.placement.core import layout
 from dwd.raft.log import records as log_records
 from dwd.raft.quorum_loss import epochs
-from dwd.security import boxes, data_keys, identity, sealing
-from dwd.slots.core import manifest
-from dwd.upgrade.offline.catalogue import OFFLINE
+from dwd.runtime.journal import segments
 
 _DATA, _IDENTITY, _DEVICE, _GROUPS, _OUTSIDE = "data_dir", "identity_dir", "devices", "groups", "outside the cluster"
 
@@ -42,12 +44,12 @@ FORMATS = (
     Format("Raft log record", _DATA, log_records.RECORDS_VERSION),
     Format("group database", _DATA, database.SCHEMA_VERSION),
     Format("recovery epoch", _DATA, epochs.FORMAT),
-    Format("ledger of repairs", _DATA, ledger.SCHEMA_VERSION),
+    Format("ledger of repairs", _DATA, repair_log.SCHEMA_VERSION),
     Format("archive of metrics", _DATA, archive.FORMATS[-1]),
-    Format("chunk of metrics", _DATA, packing.FORMAT[0]),
+    Format("chunk of metrics", _DATA, codec.FORMAT[0]),
     Format("spool of acts", _DATA, spool.FORMAT),
     Format("identity", _IDENTITY, identity.FORMAT),
-    Format("sealed box", _IDENTITY, sealing.FORMAT),
+    Format("sealed box", _IDENTITY, node_encryption.FORMAT),
     Format("note of removal", _IDENTITY, removal.FORMAT),
     Format("device marker", _DEVICE, marker.FORMAT),
     Format("device index", _DEVICE, index.FORMATS[-1]),
@@ -59,7 +61,7 @@ FORMATS = (
     Format("sealed block", _DEVICE, object_records.FORMAT),
     Format("object sealing", _GROUPS, data_keys.FORMAT),
     Format("keyring and its boxes", f"{_IDENTITY}, {_GROUPS}", boxes.FORMAT),
-    Format("audit act", _GROUPS, acts.VERSION),
+    Format("audit act", _GROUPS, events.VERSION),
     Format("audit record", f"{_GROUPS}, {_OUTSIDE}", audit_records.VERSION),
     Format("manifest of an artefact", _OUTSIDE, manifest.FORMAT),
     Format("backup repository", _OUTSIDE, repository.FORMAT),

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from math import ceil
 
+from dwd.api.config import SignatureV2
+from dwd.api.s3.options import GatewayOptions
 from dwd.base.units import KIB
-from dwd.config.api_sections import SignatureV2
-from dwd.config.settings import Settings
-from dwd.connections.gate import GateLimits
-from dwd.gateway.options import GatewayOptions
-from dwd.node.tls import ReloadingTls
-from dwd.validation.rates import Rate
+from dwd.base.validation.rates import Rate
+from dwd.net.http.limiter import ConnectionLimits
+from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.node.config.settings import Settings
 
 HEAD_BYTES_MAX = 64 * KIB
 """The head of one S3 request, unless longer lines are allowed."""
@@ -39,9 +39,9 @@ def gateway_options(
     )
 
 
-def _gate(settings: Settings, connections: int, among: int) -> GateLimits:
+def _gate(settings: Settings, connections: int, among: int) -> ConnectionLimits:
     limits, head_bytes = settings.limits, max(HEAD_BYTES_MAX, 2 * settings.s3.header_line_bytes_max)
-    return GateLimits(
+    return ConnectionLimits(
         connections=ceil(connections / among),
         per_address=ceil(min(limits.connections_per_address_max, connections) / among),
         head_seconds=limits.head_seconds,

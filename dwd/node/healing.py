@@ -7,44 +7,44 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from dwd.base.ids import NodeId
+from dwd.blocks.devices.bad_fragments import BadFragments
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.fragments import FragmentRouter, Purpose
+from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.healing.context import HealContext
+from dwd.blocks.healing.core.heal_settings import PACE
+from dwd.blocks.healing.heal_queue import HealQueue
+from dwd.blocks.healing.presence import Presence
+from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.healing.reencode import Reencoder
+from dwd.blocks.healing.repair import Repairer
+from dwd.blocks.healing.repair_log import RepairLog
+from dwd.blocks.healing.repair_worker import RepairWorker
+from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
+from dwd.blocks.healing.telemetry import watch_healing
+from dwd.blocks.healing.walker import Walker
+from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.core.scrubbing import PERIOD_DAYS
-from dwd.devices.findings import Findings
-from dwd.devices.fragments import FragmentRouter, Purpose
-from dwd.devices.scrub_worker import ScrubWorker
-from dwd.healing.core.heal_settings import PACE
-from dwd.healing.heal_queue import HealQueue
-from dwd.healing.healing import HealParts
-from dwd.healing.ledger import Ledger
-from dwd.healing.presence import Presence
-from dwd.healing.rebuild import Rebuilder
-from dwd.healing.recount import Recount
-from dwd.healing.reencode import Reencoder
-from dwd.healing.repair import Repairer
-from dwd.healing.repair_worker import RepairWorker
-from dwd.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
-from dwd.healing.telemetry import watch_healing
-from dwd.healing.walker import Walker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.view import ControlView
-from dwd.node.essentials import Essentials
+from dwd.node.context import NodeContext
 from dwd.node.network import Network
 from dwd.node.storage import Storage
-from dwd.placement.topology import Topology
 
 
 @asynccontextmanager
 async def open_healing(
-    essentials: Essentials,
+    node_context: NodeContext,
     network: Network,
     storage: Storage,
     topology: Topology,
     store: ErasureBlockStore,
     router: FragmentRouter,
     catalogue: BlockCatalogue,
-) -> AsyncIterator[HealParts]:
+) -> AsyncIterator[HealContext]:
     """Put together what heals blocks. Raises StorageFailed: the ledger cannot be opened."""
-    settings, clock = essentials.settings, essentials.clock
+    settings, clock = node_context.settings, node_context.clock
     dead_after_ms = int(settings.blocks.dead_after_seconds * 1000)
     rebuilder = Rebuilder(
         topology=topology,
@@ -55,7 +55,7 @@ async def open_healing(
         at_once=settings.repair.concurrent_blocks,
     )
     serve_rebuilds(network.server, rebuilder, clock)
-    ledger = Ledger(essentials.paths.heal_ledger, vfs=essentials.vfs)
+    ledger = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
         queue = HealQueue(clock)
         recount = Recount(topology=topology, fragments=router, clock=clock)
@@ -83,7 +83,7 @@ async def open_healing(
         unwatch = watch_healing(walker.counting, lambda: len(queue.parked), clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
-            yield HealParts(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
+            yield HealContext(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
         finally:
             unwatch()
             await worker.close()
@@ -104,9 +104,9 @@ def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
     follow()
 
 
-def scrub_worker(essentials: Essentials, storage: Storage, view: ControlView, findings: Findings) -> ScrubWorker:
-    period_days = partial(scrub_days, view, essentials.identity.node_id)
-    return ScrubWorker(local=storage.fragments, findings=findings, period_days=period_days, clock=essentials.clock)
+def scrub_worker(node_context: NodeContext, storage: Storage, view: ControlView, findings: BadFragments) -> ScrubWorker:
+    period_days = partial(scrub_days, view, node_context.identity.node_id)
+    return ScrubWorker(local=storage.fragments, findings=findings, period_days=period_days, clock=node_context.clock)
 
 
 def scrub_days(view: ControlView, node: NodeId) -> float:

@@ -17,20 +17,20 @@ from typing import Any
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Corrupt
 from dwd.base.ids import ID_BITS, ClusterId, NodeId, hex_id
-from dwd.config.settings import Settings
 from dwd.meta.core.control.operators import FOUNDER
 from dwd.meta.core.control.presplit import initial_shards
+from dwd.net.keys.access_keys import AccessKey, encrypt_secret, new_access_key
+from dwd.net.keys.keyring import encrypt_keyring, new_keyring
+from dwd.net.keys.node_encryption import decrypt_box, encrypt_for, new_key_pair
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import create_authority, encrypt_authority_key
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.peers import parse_identity
+from dwd.node.config.settings import Settings
 from dwd.node.paths import Paths, paths_of
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
-from dwd.security import identity as identities
-from dwd.security.access_keys import AccessKey, new_access_key, seal_secret
-from dwd.security.authority import create_authority, seal_authority_key
-from dwd.security.credentials import Credential, request_certificate
-from dwd.security.identity import Identity
-from dwd.security.keyring import new_keyring, seal_keyring
-from dwd.security.peers import parse_identity
-from dwd.security.sealing import new_sealing_key, open_sealed, seal_for
 
 BOOTSTRAP_CONTEXT = b"cluster bootstrap"
 RESTORE_CONTEXT = b"restore order"
@@ -95,8 +95,8 @@ def initialise(
     host = settings.advertise.host
     lasting = timedelta(minutes=settings.identity.certificate_minutes)
     certificate = authority.sign_node(wanted.request, node, clock=clock, names=(host,), lasting=lasting)
-    ring, sealing, key = new_keyring(), new_sealing_key(), new_access_key()
-    sealed_ring = seal_keyring(ring, sealing.public)
+    ring, sealing, key = new_keyring(), new_key_pair(), new_access_key()
+    sealed_ring = encrypt_keyring(ring, sealing.public)
     operator = authority.issue_operator(
         FOUNDER, clock=clock, lasting=timedelta(minutes=settings.identity.operator_certificate_minutes)
     )
@@ -104,13 +104,13 @@ def initialise(
     bootstrap = Bootstrap(
         cluster_name=cluster_name,
         authority_certificate=authority.certificate,
-        sealed_authority_key=seal_authority_key(ring, authority),
+        sealed_authority_key=encrypt_authority_key(ring, authority),
         keyring_version=ring.active_version,
         sealed_keyring=sealed_ring,
         default_profile=settings.s3.default_profile,
         user=FIRST_USER,
         access_key=key.id,
-        sealed_secret=seal_secret(ring, key),
+        sealed_secret=encrypt_secret(ring, key),
         shards=shards,
         operator_key=founder.key,
         operator_expires_unix_ms=founder.expires_unix_ms,
@@ -131,7 +131,7 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
     if not portable.exists(paths.bootstrap):
         return None
     try:
-        document = json.loads(open_sealed(identity.sealing, paths.bootstrap.read_bytes(), context=BOOTSTRAP_CONTEXT))
+        document = json.loads(decrypt_box(identity.sealing, paths.bootstrap.read_bytes(), context=BOOTSTRAP_CONTEXT))
         values: dict[str, Any] = document["plain"]
         values |= {name: base64.b64decode(value) for name, value in document["bytes"].items()}
         return Bootstrap(**values)
@@ -140,9 +140,9 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
 
 
 def _write_first_run(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:
-    write_private(paths.bootstrap, seal_for(public, _encode(bootstrap), context=BOOTSTRAP_CONTEXT))
+    write_private(paths.bootstrap, encrypt_for(public, _encode(bootstrap), context=BOOTSTRAP_CONTEXT))
     if restore:
-        write_private(paths.restore_order, seal_for(public, restore, context=RESTORE_CONTEXT))
+        write_private(paths.restore_order, encrypt_for(public, restore, context=RESTORE_CONTEXT))
     else:  # an init that broke off may have left one
         paths.restore_order.unlink(missing_ok=True)
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from dwd.admin.context import S3Listener
-from dwd.config.settings import Settings
-from dwd.config.values import Address
-from dwd.diagnosis.core.machine import Listener
-from dwd.diagnosis.installation import Installation
-from dwd.node.essentials import Essentials
+from dwd.api.admin.context import S3Listener
+from dwd.features.diagnosis.core.machine import Listener
+from dwd.features.diagnosis.installation import Installation
+from dwd.node.config.settings import Settings
+from dwd.node.context import NodeContext
 from dwd.node.fallbacks import process_fallbacks
+from dwd.runtime.config.values import Address
 
 
-def installation_of(essentials: Essentials) -> Installation:
-    settings = essentials.settings
+def installation_of(node_context: NodeContext) -> Installation:
+    settings = node_context.settings
     door = settings.postgres
     postgres = _listener("postgres", door.listen, settings.tls.postgres_certificate, proxied=door.tls_proxy)
     return Installation(
@@ -27,7 +27,7 @@ def installation_of(essentials: Essentials) -> Installation:
             *([postgres] if door.enabled else []),
         ),
         loopback=settings.advertise.is_loopback,
-        descriptors_needed=essentials.descriptors.needed,
+        descriptors_needed=node_context.descriptors.needed,
         gateway_workers=settings.gateway.workers,
         fallbacks=process_fallbacks,
     )

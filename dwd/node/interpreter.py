@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import encodings.idna  # noqa: F401 - resolving a name needs it, perhaps when no file can be opened any more
 
-from dwd.config.sections import LogFormat
-from dwd.config.settings import Settings
-from dwd.observability import logs
+from dwd.net.keys.fips import OpenSsl, require_fips
+from dwd.node.config.settings import Settings
 from dwd.runtime.allocator import give_memory_back
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.config.sections import LogFormat
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
+from dwd.runtime.observability import logs
 from dwd.runtime.process_metrics import watch_process
-from dwd.security.fips import OpenSsl, require_fips
 
 GC_THRESHOLDS = (5_000, 3, 400)
 """A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but

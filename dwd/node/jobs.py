@@ -9,64 +9,64 @@ from functools import partial
 
 import structlog
 
-from dwd.admin.context import RegionParts
-from dwd.audit.ports import Trail, TrailReader
+from dwd.api.admin.context import RegionContext
 from dwd.base.clock import Clock
+from dwd.blocks.devices.purges import Purging
+from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.healing.profile_job import ProfileKind
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.healing.verify_job import VerifyKind
+from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import ErasureBlockStore
-from dwd.classification.disposal.backups import backups_holding
-from dwd.classification.disposal.job import DisposalKind
-from dwd.devices.purges import Purging
-from dwd.dr.catalogue.opening import lacks_directory
-from dwd.dr.parts import DrParts
-from dwd.dr.runbooks.run_job import RunbookKind
-from dwd.emptying.job import emptying_kinds
-from dwd.failover.kinds import failover_kinds
-from dwd.failover.local.domain import DomainFailover
-from dwd.failover.local.leader import LeaderFailover
-from dwd.failover.local.parts import LocalParts
-from dwd.fleet.device_drain import DeviceDrainKind, DeviceUndrainKind
-from dwd.fleet.device_facts import DeviceFleet
-from dwd.fleet.device_retire import DeviceRetireKind
-from dwd.fleet.drain import DrainKind, UndrainKind
-from dwd.fleet.gather import Survey
-from dwd.fleet.remove import RemoveKind
-from dwd.fleet.replace import ReplaceKind
-from dwd.fleet.scrub import ScrubKind
-from dwd.healing.bundle_worker import BundleRewriter
-from dwd.healing.profile_job import ProfileKind
-from dwd.healing.recount import Recount
-from dwd.healing.verify_job import VerifyKind
-from dwd.jobs.book import JobBook
-from dwd.jobs.kinds import JobKind
-from dwd.jobs.runner import JobRunner
+from dwd.cluster.decommission.device_drain import DeviceDrainKind, DeviceUndrainKind
+from dwd.cluster.decommission.device_facts import DeviceFleet
+from dwd.cluster.decommission.device_retire import DeviceRetireKind
+from dwd.cluster.decommission.drain import DrainKind, UndrainKind
+from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.decommission.remove import RemoveKind
+from dwd.cluster.decommission.replace import ReplaceKind
+from dwd.cluster.decommission.scrub import ScrubKind
+from dwd.cluster.failover.context import LocalContext
+from dwd.cluster.failover.domain import DomainFailover
+from dwd.cluster.failover.leader import LeaderFailover
+from dwd.cluster.sharding.merge import MergeKind
+from dwd.cluster.sharding.move import MoveKind
+from dwd.cluster.sharding.resharding import Steps
+from dwd.cluster.sharding.split import SplitKind
+from dwd.cluster.sharding.survey import ShardSurvey
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.backup.catalogue.lookup import lacks_directory
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.restore.wiring import restore_kinds
+from dwd.features.compliance.classification.disposal.backups import backups_holding
+from dwd.features.compliance.classification.disposal.job import DisposalKind
+from dwd.features.drills.wiring import drill_kind
+from dwd.features.runbooks.run_job import RunbookKind
+from dwd.features.upgrade.regions.core.values import REGIONS
+from dwd.features.upgrade.wiring import NodeUpgrades, upgrade_kinds
 from dwd.meta.client import MetaClient
+from dwd.meta.jobs.kinds import JobKind
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.jobs.store import JobStore
 from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
+from dwd.node.context import NodeContext
 from dwd.node.dr.backup import backup_kinds
-from dwd.node.dr.drills import drill_kind
-from dwd.node.dr.restore import restore_kinds
 from dwd.node.dr.upkeep import upkeep_kinds
-from dwd.node.essentials import Essentials
 from dwd.node.keyring_job import RotateKind
-from dwd.node.upgrades import NodeUpgrades, upgrade_kinds
-from dwd.placement.topology import Topology
+from dwd.objects.bulk_delete.job import emptying_kinds
+from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.copy_job import CopyKind
+from dwd.objects.transfer.import_job import ImportKind
+from dwd.objects.transfer.mirror_job import MirrorKind
+from dwd.regions.failover.kinds import failover_kinds
 from dwd.runtime.tasks import Tasks
-from dwd.sharding.merge import MergeKind
-from dwd.sharding.move import MoveKind
-from dwd.sharding.resharding import Steps
-from dwd.sharding.split import SplitKind
-from dwd.sharding.survey import ShardSurvey
-from dwd.transfer.copy_job import CopyKind
-from dwd.transfer.import_job import ImportKind
-from dwd.transfer.mirror_job import MirrorKind
-from dwd.transfer.places import Places
-from dwd.upgrade.regions.core.values import REGIONS
 
 _log = structlog.get_logger("dwd.node")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KindParts:
+class JobKindContext:
     """The dependencies from which job kinds are built."""
 
     meta: MetaClient
@@ -80,17 +80,17 @@ class KindParts:
     topology: Topology
     reencode_bytes_per_second: int
     nodes: Nodes
-    places: Places
-    regions: RegionParts
-    dr: DrParts
+    places: BucketOpener
+    regions: RegionContext
+    dr: DrContext
     shards: ShardSurvey
-    failover: LocalParts
-    trail: Trail
-    trail_reader: TrailReader
+    failover: LocalContext
+    trail: AuditLog
+    trail_reader: AuditReader
     upgrades: NodeUpgrades
 
 
-def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
+def job_kinds(node_context: NodeContext, parts: JobKindContext) -> tuple[JobKind, ...]:
     return (
         VerifyKind(meta=parts.meta, recount=parts.recount, found=parts.found, clock=parts.clock),
         DrainKind(parts.survey),
@@ -126,14 +126,14 @@ def job_kinds(essentials: Essentials, parts: KindParts) -> tuple[JobKind, ...]:
         LeaderFailover(parts.failover),
         DomainFailover("node", parts.failover),
         DomainFailover("zone", parts.failover),
-        RotateAuthorityKind(parts.nodes, essentials.keyring, parts.clock, parts.regions.herald.unaware),
+        RotateAuthorityKind(parts.nodes, node_context.keyring, parts.clock, parts.regions.gossip.unaware),
         DropAuthorityKind(parts.nodes),
         *upgrade_kinds(parts.upgrades, parts.dr),
-        RotateKind(node=essentials.identity.node_id, meta=parts.meta, ring=essentials.keyring, clock=parts.clock),
+        RotateKind(node=node_context.identity.node_id, meta=parts.meta, ring=node_context.keyring, clock=parts.clock),
     )
 
 
-def _disposal_kind(parts: KindParts) -> DisposalKind:
+def _disposal_kind(parts: JobKindContext) -> DisposalKind:
     return DisposalKind(
         cluster=parts.dr.cluster,
         objects=parts.dr.objects,
@@ -151,26 +151,26 @@ def _disposal_kind(parts: KindParts) -> DisposalKind:
 class NodeJobs:
     """`runner` is a worker, to be set to work with the others; what it runs is given back at the end."""
 
-    book: JobBook
+    book: JobStore
     runner: JobRunner
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, essentials: Essentials, parts: KindParts) -> AsyncIterator[NodeJobs]:
-        kinds = job_kinds(essentials, parts)
+    async def open(cls, node_context: NodeContext, parts: JobKindContext) -> AsyncIterator[NodeJobs]:
+        kinds = job_kinds(node_context, parts)
         async with Tasks("jobs", _failed) as tasks:
             runner = JobRunner(
-                node=essentials.identity.node_id,
+                node=node_context.identity.node_id,
                 meta=parts.meta,
                 kinds=kinds,
                 tasks=tasks,
-                clock=essentials.clock,
-                rng=essentials.rng,
+                clock=node_context.clock,
+                rng=node_context.rng,
                 endless=frozenset({MirrorKind.name, RunbookKind.name, REGIONS}),
             )
             runner.is_unfit = partial(lacks_directory, parts.dr)
             with runner.watched():
-                yield cls(book=JobBook(meta=parts.meta, kinds=kinds, clock=essentials.clock), runner=runner)
+                yield cls(book=JobStore(meta=parts.meta, kinds=kinds, clock=node_context.clock), runner=runner)
 
 
 def _failed(name: str, error: BaseException) -> None:

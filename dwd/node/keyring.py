@@ -12,14 +12,14 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.meta.view import ControlView
+from dwd.net.keys.keyring import Keyring, decrypt_keyring
+from dwd.net.pki.identity import Identity
 from dwd.runtime.private_files import write_private
-from dwd.security.identity import Identity
-from dwd.security.keyring import Keyring, open_keyring
 
 _log = structlog.get_logger("dwd.node")
 
 
-class KeyringKeeper:
+class KeyringSync:
     """Call `refresh` when the control group changes. Every holder of the keyring or a view of it gets the new keys."""
 
     def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
@@ -35,7 +35,7 @@ class KeyringKeeper:
         if row is None or row.sealed_keyring == self._seen:
             return
         try:
-            found = open_keyring(self._identity.sealing, row.sealed_keyring)
+            found = decrypt_keyring(self._identity.sealing, row.sealed_keyring)
             if found.active_version >= self._ring.active_version and not found.has_keys_of(self._ring):
                 if self._keep_at is not None:
                     write_private(self._keep_at, row.sealed_keyring)

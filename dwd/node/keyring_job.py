@@ -18,14 +18,14 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.ids import NodeId, hex_id
-from dwd.classification.rotations import note_rotation
-from dwd.jobs.kinds import JobPlan, RunningJob
+from dwd.features.compliance.classification.rotations import note_rotation
 from dwd.meta.core.control.key_commands import RetireKeys, RewrapBoxes, RotateKeyring
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Liveness, SealedBox, SealedRing
 from dwd.meta.core.query import Query
-from dwd.security.keyring import Keyring, seal_keyring
-from dwd.security.rewrapping import Rewrapper
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.net.keys.keyring import Keyring, encrypt_keyring
+from dwd.net.pki.rewrap import Rewrapper
 
 A = TypeVar("A")
 
@@ -158,7 +158,7 @@ class RotateKind:
             more = answer.more and bool(answer.boxes)
 
     def _rings(self, topology: Topology, ring: Keyring) -> tuple[SealedRing, ...]:
-        return tuple(SealedRing(node=row.node, box=seal_keyring(ring, row.sealing_key)) for row in topology.nodes)
+        return tuple(SealedRing(node=row.node, box=encrypt_keyring(ring, row.sealing_key)) for row in topology.nodes)
 
 
 async def _ask_again_later(job: RunningJob, command: RotateKeyring | RetireKeys) -> None:

@@ -7,7 +7,7 @@ How a layout retires, in this order, so that no row ever names one that nobody k
 1. the next one has been in force for a while, so writes that were placed before are answered or given up;
 2. every shard takes a fence: from then on no row may begin to name it;
 3. every shard, asked after that, names it in no row of a block, live or waiting for collection;
-4. control marks it retired, and the devices raise their fences (`dwd.devices.fence`).
+4. control marks it retired, and the devices raise their fences (`dwd.blocks.devices.fence`).
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, LayoutEpoch, stamp_ms
-from dwd.devices.device_facts import DeviceState
-from dwd.devices.service import LocalFragments
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.layouts import widths_in_use
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
+from dwd.blocks.placement.topology import Topology, layout_devices
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, RetireLayouts, StageLayout
 from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.queries import GetCounts
-from dwd.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.layouts import widths_in_use
-from dwd.placement.settings import AUTOMATIC_LAYOUT
-from dwd.placement.topology import Topology, layout_devices
 from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 2.0

@@ -8,58 +8,58 @@ from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
 
-from dwd.admin.context import AdminContext
-from dwd.admin.oversight import require_custody
-from dwd.admin.rpc.door.grpc_door import GrpcDoor
-from dwd.admin.rpc.dr.local_admin import LocalAdmin
-from dwd.admin.scopes import require_scope
-from dwd.admin.tokens import role_of_bearer
-from dwd.alerting.engine.desk import AlertDesk
+from dwd.api.admin.admin_only import guard_audit_archive
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.middleware.interceptor import GrpcInterceptor
+from dwd.api.admin.scopes import require_scope
+from dwd.api.admin.services import servicers
+from dwd.api.admin.tokens import role_of_bearer
+from dwd.api.rest.server import RestServer
+from dwd.api.s3.options import GatewayOptions
+from dwd.api.s3.server import S3Server, s3_sockets
 from dwd.base.ids import NodeId
 from dwd.base.version import VERSION
 from dwd.blocks.rpc.server import FragmentServer
-from dwd.config.fields import declare_settings
-from dwd.config.listing import listing
-from dwd.config.values import Address
-from dwd.failover.local.door import Door
-from dwd.gateway.options import GatewayOptions
-from dwd.gateway.server import S3Server, s3_sockets
+from dwd.cluster.failover.listener_state import ListenerState
+from dwd.features.alerting.engine.service import AlertService
+from dwd.features.alerting.signals.wiring import watching_state
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.audit.siem.wiring import exporter_of
+from dwd.features.audit.wiring import install_audit_hook
+from dwd.features.compliance.wiring import assessing, compliance_context
+from dwd.features.intrusion.wiring import intrusion_worker
+from dwd.features.metrics.wiring import NodeHistory
+from dwd.features.runbooks.api.local_admin import LocalAdmin
+from dwd.features.slo.wiring import counting
+from dwd.features.sql.ports import Queries
+from dwd.features.sql.wiring import query_service
+from dwd.features.upgrade.kubernetes.wiring import add_token_issuer
+from dwd.features.vulnerabilities.wiring import cluster_scans
 from dwd.meta.core.control.rows import NodeAddresses, Role
-from dwd.node.advisories import cluster_scans
-from dwd.node.alerting import alerting
+from dwd.net.http.reloading_tls import ReloadingTls, tls_for
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.node.audit_log import trail_quota
 from dwd.node.background import Background
-from dwd.node.compliance import assessing, enforcing
+from dwd.node.config.fields import declare_settings
+from dwd.node.config.listing import listing
 from dwd.node.console import mount_console
-from dwd.node.custody import keeping
-from dwd.node.doors import witnessing
-from dwd.node.essentials import Essentials
-from dwd.node.farewell import Farewell
+from dwd.node.context import NodeContext
 from dwd.node.gateway_options import gateway_options
-from dwd.node.gateway_workers.outside.crew import Crew
-from dwd.node.gateway_workers.outside.desk import Desk
-from dwd.node.history import NodeHistory
+from dwd.node.gateway_workers.daemon.pool import WorkerPool
+from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.installation import installation_of, s3_listener
-from dwd.node.keyring import KeyringKeeper
-from dwd.node.kubernetes import add_usher
+from dwd.node.keyring import KeyringSync
 from dwd.node.metadata import Metadata
-from dwd.node.monitor import monitoring
 from dwd.node.network import Network
 from dwd.node.readiness import health_of
 from dwd.node.rest import rest_server
-from dwd.node.servicers import servicers
-from dwd.node.siem import siem_courier
-from dwd.node.signals import watching_state
-from dwd.node.slo import counting
-from dwd.node.sql import serving_sql
-from dwd.node.tls import ReloadingTls, tls_for
+from dwd.node.shutdown import GracefulShutdown
 from dwd.node.token_listener import token_server
-from dwd.node.trail import trail_quota
 from dwd.objects.credentials import ControlCredentials
-from dwd.observability.health import Health
-from dwd.rest.server import RestServer
+from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
-from dwd.security.peers import Peer, PeerKind
-from dwd.sql.ports import Queries
+from dwd.runtime.observability.health import Health
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,56 +74,58 @@ class Listeners:
     @asynccontextmanager
     async def open(
         cls,
-        essentials: Essentials,
+        node_context: NodeContext,
         network: Network,
         metadata: Metadata,
         background: Background,
         history: NodeHistory,
         lag: LoopLag,
-        farewell: Farewell,
+        shutdown: GracefulShutdown,
     ) -> AsyncIterator[Listeners]:
         """Bind all listeners. Raises Unavailable when a port is taken."""
-        settings = essentials.settings
+        settings = node_context.settings
         async with AsyncExitStack() as stack:
-            health = health_of(essentials.identity.node_id, network, metadata, background)
+            health = health_of(node_context.identity.node_id, network, metadata, background)
             background.healing.pacing.lag = lag.seconds
-            crew = Crew(essentials, metadata)
-            alerts = stack.enter_context(alerting(essentials, network, metadata, background, history.cluster))
-            admin_context = await _admin_context(background, history, alerts, crew, lag, stack)
+            worker_pool = WorkerPool(node_context, metadata)
+            alerts = stack.enter_context(alert_service(node_context, network, metadata, background, history.cluster))
+            admin_context = await _admin_context(background, history, alerts, worker_pool, lag, stack)
             stack.enter_context(watching_state(admin_context))
             declare_settings()
             admin_tls, s3_tls = _certificates(background)
-            options = gateway_options(settings, essentials.descriptors.s3, s3_tls)
+            options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
             s3 = _s3_server(background, admin_context, options)
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
-            queries = await stack.enter_async_context(serving_sql(background, admin_context, s3))
+            queries = await stack.enter_async_context(query_service(background, admin_context, s3))
             services = servicers(admin_context, queries)
-            seam, door = essentials.seam, _open_seam(network, metadata, background, admin_context, stack)
-            background.dr.admin.plug(LocalAdmin(admin_context, services, seam))
+            middleware, door = node_context.middleware, _open_seam(network, metadata, background, admin_context, stack)
+            background.dr.admin.plug(LocalAdmin(admin_context, services, middleware))
             for servicer in services:
                 network.server.add(servicer.register)
-            _follow_keyring(essentials, metadata, stack)
+            _follow_keyring(node_context, metadata, stack)
             diverted = background.regions.why_diverted
-            rest = rest_server(essentials, metadata, background.objects, services, queries, health, admin_tls, diverted)
-            mount_console(rest, settings, admin_context, services, seam)
-            background.workers.add(await stack.enter_async_context(siem_courier(essentials, metadata, admin_context)))
-            add_usher(essentials, admin_context, metadata.trail)
+            rest = rest_server(
+                node_context, metadata, background.objects, services, queries, health, admin_tls, diverted
+            )
+            mount_console(rest, settings, admin_context, services, middleware)
+            background.workers.add(await stack.enter_async_context(exporter_of(node_context, metadata, admin_context)))
+            add_token_issuer(node_context, admin_context, metadata.trail)
             rest.meter = s3.meter = await stack.enter_async_context(counting(background, alerts))
-            _heed(background.survival.door, rest, s3, crew)
+            _heed(background.survival.door, rest, s3, worker_pool)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
-                tokens = token_server(essentials, network.certificate, metadata, services, door)
+                tokens = token_server(node_context, network.certificate, metadata, services, door)
                 stack.push_async_callback(tokens.stop)
                 await tokens.start()
             admin_port = await rest.start()
             stack.callback(metadata.leave)
-            stack.push_async_callback(lambda: rest.stop(farewell.seconds_left()))
-            await stack.enter_async_context(_postgres_door(background, admin_context, queries, farewell))
-            stack.push_async_callback(lambda: s3.stop(farewell.seconds_left()))
-            s3_port = await _start_s3(background, s3, options, crew, health, stack)
+            stack.push_async_callback(lambda: rest.stop(shutdown.seconds_left()))
+            await stack.enter_async_context(_postgres_door(background, admin_context, queries, shutdown))
+            stack.push_async_callback(lambda: s3.stop(shutdown.seconds_left()))
+            s3_port = await _start_s3(background, s3, options, worker_pool, health, stack)
             await stack.enter_async_context(assessing(admin_context.compliance, background, services, s3_port))
             yield cls(
-                node=essentials.identity.node_id,
+                node=node_context.identity.node_id,
                 addresses=NodeAddresses(
                     grpc=_at(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
                     s3=_at(settings.listen.s3, s3_port),
@@ -135,22 +137,24 @@ class Listeners:
 
 def _open_seam(
     network: Network, metadata: Metadata, background: Background, context: AdminContext, stack: AsyncExitStack
-) -> GrpcDoor:
-    seam = background.essentials.seam
-    quota = stack.enter_context(trail_quota(background.essentials, metadata.client, metadata.databases))
-    witness = stack.enter_context(witnessing(seam, metadata.trail, metadata.client.view, context.clock, quota.limit))
+) -> GrpcInterceptor:
+    middleware = background.node_context.middleware
+    quota = stack.enter_context(trail_quota(background.node_context, metadata.client, metadata.databases))
+    witness = stack.enter_context(
+        install_audit_hook(middleware, metadata.trail, metadata.client.view, context.clock, quota.limit)
+    )
     background.workers.add(quota)
     background.workers.add(witness)
-    seam.checks[:0] = (partial(check, metadata.client.view) for check in (require_scope, require_custody))
-    door = GrpcDoor(seam, context.role_of)
+    middleware.checks[:0] = (partial(check, metadata.client.view) for check in (require_scope, guard_audit_archive))
+    door = GrpcInterceptor(middleware, context.role_of)
     network.server.guard_with(door)
     return door
 
 
 def _s3_server(background: Background, context: AdminContext, options: GatewayOptions) -> S3Server:
-    essentials, meta = background.essentials, context.meta
-    credentials = ControlCredentials(meta.view, meta.freshness, essentials.keyring, context.compliance.canary.keys)
-    server = S3Server(background.objects, credentials, essentials.clock, options, seam=essentials.seam)
+    node_context, meta = background.node_context, context.meta
+    credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring, context.compliance.canary.keys)
+    server = S3Server(background.objects, credentials, node_context.clock, options, middleware=node_context.middleware)
     forwarding = background.regions.forwarding
     server.other_regions, forwarding.carry_out = forwarding, server.carry_out
     background.workers.add(server.logs)
@@ -158,41 +162,46 @@ def _s3_server(background: Background, context: AdminContext, options: GatewayOp
 
 
 async def _start_s3(
-    background: Background, s3: S3Server, options: GatewayOptions, crew: Crew, health: Health, stack: AsyncExitStack
+    background: Background,
+    s3: S3Server,
+    options: GatewayOptions,
+    worker_pool: WorkerPool,
+    health: Health,
+    stack: AsyncExitStack,
 ) -> int:
     """Has the daemon or its gateway workers serve S3 until `stack` ends. Returns the port."""
-    essentials = background.essentials
-    workers = essentials.settings.gateway.workers
+    node_context = background.node_context
+    workers = node_context.settings.gateway.workers
     sockets = await s3_sockets(options, copies=workers or 1)
     background.metadata.client.freshness.doors_open()
     if workers:
-        health.add_started("gateway workers", crew.why_not_started)
-        fragments = FragmentServer(background.storage.fragments, essentials.clock)
-        desk = Desk(
+        health.add_started("gateway workers", worker_pool.why_not_started)
+        fragments = FragmentServer(background.storage.fragments, node_context.clock)
+        desk = WorkerRpcHandler(
             background.network,
             background.metadata,
             background.store,
             s3,
             fragments,
-            essentials.seam,
+            node_context.middleware,
             await_first_check=background.regions.await_first_check,
         )
-        await stack.enter_async_context(crew.serving(s3, sockets, desk))
+        await stack.enter_async_context(worker_pool.serving(s3, sockets, desk))
     else:
         _ = s3.start_on(sockets)
     return int(sockets[0].getsockname()[1])
 
 
-def _follow_keyring(essentials: Essentials, metadata: Metadata, stack: AsyncExitStack) -> None:
-    view, keep_at = metadata.client.view, essentials.paths.keyring
-    keeper = KeyringKeeper(identity=essentials.identity, ring=essentials.keyring, keep_at=keep_at, view=view)
+def _follow_keyring(node_context: NodeContext, metadata: Metadata, stack: AsyncExitStack) -> None:
+    view, keep_at = metadata.client.view, node_context.paths.keyring
+    keeper = KeyringSync(identity=node_context.identity, ring=node_context.keyring, keep_at=keep_at, view=view)
     stack.callback(view.watch(keeper.refresh))
     keeper.refresh()
 
 
 def _certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
     """Returns the TLS of the admin and the S3 listener, and has each reloaded when its files change."""
-    files = background.essentials.settings.tls
+    files = background.node_context.settings.tls
     admin = tls_for("admin", files.admin_certificate, files.admin_key)
     s3 = tls_for("s3", files.s3_certificate, files.s3_key)
     for tls in (admin, s3):
@@ -201,25 +210,30 @@ def _certificates(background: Background) -> tuple[ReloadingTls | None, Reloadin
     return admin, s3
 
 
-def _heed(door: Door, rest: RestServer, s3: S3Server, crew: Crew) -> None:
+def _heed(door: ListenerState, rest: RestServer, s3: S3Server, worker_pool: WorkerPool) -> None:
     """Lets the listeners turn clients away while this node is failed over or stopping."""
     rest.admission = s3.admission = door.admission
-    door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in crew.status()))
+    door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status()))
 
 
 async def _admin_context(
-    background: Background, history: NodeHistory, alerts: AlertDesk, crew: Crew, lag: LoopLag, stack: AsyncExitStack
+    background: Background,
+    history: NodeHistory,
+    alerts: AlertService,
+    worker_pool: WorkerPool,
+    lag: LoopLag,
+    stack: AsyncExitStack,
 ) -> AdminContext:
     """Also starts the parts that nothing else needs before. They end with `stack`."""
-    essentials, network, metadata = background.essentials, background.network, background.metadata
-    monitor = stack.enter_context(monitoring(background))
-    compliance, reviews = enforcing(background, monitor)
+    node_context, network, metadata = background.node_context, background.network, background.metadata
+    monitor = stack.enter_context(intrusion_worker(background))
+    compliance, reviews = compliance_context(background, monitor)
     return AdminContext(
-        node=essentials.identity.node_id,
-        cluster=essentials.identity.cluster_id,
+        node=node_context.identity.node_id,
+        cluster=node_context.identity.cluster_id,
         version=VERSION,
-        clock=essentials.clock,
-        started=essentials.started,
+        clock=node_context.clock,
+        started=node_context.started,
         host=metadata.host,
         meta=metadata.client,
         objects=background.objects,
@@ -232,7 +246,7 @@ async def _admin_context(
         advisories=cluster_scans(background, network.channels),
         regions=background.regions.parts,
         dr=background.dr,
-        custody=await stack.enter_async_context(keeping(background)),
+        custody=await stack.enter_async_context(retention_context(background)),
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs.book,
@@ -247,18 +261,18 @@ async def _admin_context(
         channels=network.channels,
         routes=network.routes,
         workers=background.workers,
-        gateway_workers=crew.status,
-        keyring=lambda: essentials.keyring,
+        gateway_workers=worker_pool.status,
+        keyring=lambda: node_context.keyring,
         loop_lag=lag.seconds,
-        installation=installation_of(essentials),
-        s3=s3_listener(essentials.settings),
-        settings=lambda: listing(essentials.settings),
+        installation=installation_of(node_context),
+        s3=s3_listener(node_context.settings),
+        settings=lambda: listing(node_context.settings),
         recovery=metadata.recovery,
         certificate=network.certificate.standing,
         role_of=partial(_role_of, network, metadata),
-        operator_life=timedelta(minutes=essentials.settings.identity.operator_certificate_minutes),
+        operator_life=timedelta(minutes=node_context.settings.identity.operator_certificate_minutes),
         finder=background.finder,
-        known_nodes=lambda: (essentials.identity.node_id, *network.membership.addresses()),
+        known_nodes=lambda: (node_context.identity.node_id, *network.membership.addresses()),
     )
 
 
@@ -274,10 +288,10 @@ def _at(address: Address, port: int) -> str:
 
 
 def _postgres_door(
-    background: Background, context: AdminContext, queries: Queries, farewell: Farewell
+    background: Background, context: AdminContext, queries: Queries, shutdown: GracefulShutdown
 ) -> AbstractAsyncContextManager[None]:
-    if not background.essentials.settings.postgres.enabled:
+    if not background.node_context.settings.postgres.enabled:
         return nullcontext()
-    from dwd.node.postgres import serving_postgres  # noqa: PLC0415 - most daemons start without it
+    from dwd.features.sql.postgres.wiring import serving_postgres  # noqa: PLC0415 - most daemons start without it
 
-    return serving_postgres(background, context, queries, farewell)
+    return serving_postgres(background, context, queries, shutdown)

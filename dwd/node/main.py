@@ -13,9 +13,9 @@ import uvloop
 
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit
-from dwd.config.descriptors import shares
-from dwd.config.former_names import FormerName
-from dwd.config.settings import Settings
+from dwd.node.config.descriptors import fd_budget
+from dwd.node.config.former_names import FormerName
+from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
@@ -50,7 +50,7 @@ def run_daemon(
 
 
 def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
-    found = shares(settings, limit.soft)
+    found = fd_budget(settings, limit.soft)
     facts = {"limit": limit.soft, "raised_from": limit.before, "needed": found.needed, "store": found.store}
     facts |= {"s3": found.s3, "grpc": found.grpc, "admin": found.admin}
     if found.short:

@@ -8,17 +8,17 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
-from dwd.audit.parts import TrailParts
-from dwd.audit.ports import Trail, TrailReader
-from dwd.meta.audit import Audit
+from dwd.features.audit.recording.context import AuditContext
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.peers import GrpcPeers
 from dwd.meta.rpc.service import MetaService
+from dwd.meta.state_check import StateChecker
 from dwd.meta.store.databases import Databases
-from dwd.node.essentials import Essentials
+from dwd.node.audit_log import open_trail
+from dwd.node.context import NodeContext
 from dwd.node.network import Network
-from dwd.node.trail import open_trail
 from dwd.raft.host.host import Host
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import LogStore
@@ -41,16 +41,16 @@ class Metadata:
     host: Host
     client: MetaClient
     databases: Databases
-    audit: Audit
+    audit: StateChecker
     recovery: Execution
-    trail_parts: TrailParts
+    trail_parts: AuditContext
 
     @property
-    def trail(self) -> Trail:
+    def trail(self) -> AuditLog:
         return self.trail_parts.recorder
 
     @property
-    def trail_reader(self) -> TrailReader:
+    def trail_reader(self) -> AuditReader:
         return self.trail_parts.reader
 
     def leave(self, seconds: float = LEAVE_SECONDS) -> None:
@@ -60,48 +60,50 @@ class Metadata:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, essentials: Essentials, network: Network, log: LogStore) -> AsyncIterator[Metadata]:
+    async def open(cls, node_context: NodeContext, network: Network, log: LogStore) -> AsyncIterator[Metadata]:
         """Recover every group of the log. Raises DwError."""
-        transport = _transport(essentials, network)
-        clocks = GrpcClocks(network.channels, essentials.clock)
+        transport = _transport(node_context, network)
+        clocks = GrpcClocks(network.channels, node_context.clock)
         clocks.register(network.server)
-        databases = _databases(essentials)
+        databases = _databases(node_context)
         lanes = ThreadLanes(threads=MACHINE_THREADS, name="dwd-group")
         bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")
         host = Host(
-            node=essentials.identity.node_id,
+            node=node_context.identity.node_id,
             log=log,
             transport=transport,
             machines=databases.open,
             discard_machine=databases.discard,
-            snapshots=essentials.paths.snapshots,
+            snapshots=node_context.paths.snapshots,
             lanes=lanes,
             bulk=bulk,
-            clock=essentials.clock,
-            rng=essentials.rng,
-            options=_options(essentials),
-            on_fatal=essentials.on_fatal,
+            clock=node_context.clock,
+            rng=node_context.rng,
+            options=_options(node_context),
+            on_fatal=node_context.on_fatal,
             clocks=clocks,
         )
-        audit, local = Audit(host), LocalGroups(host, databases)
-        network.server.add(MetaService(local, host, audit, essentials.clock, transport.gaps).register)
-        peers = GrpcPeers(network.channels, essentials.clock, transport.gaps)
+        audit, local = StateChecker(host), LocalGroups(host, databases)
+        network.server.add(MetaService(local, host, audit, node_context.clock, transport.gaps).register)
+        peers = GrpcPeers(network.channels, node_context.clock, transport.gaps)
         client = MetaClient(
-            node=essentials.identity.node_id,
+            node=node_context.identity.node_id,
             host=host,
             databases=databases,
             peers=peers,
-            clock=essentials.clock,
-            rng=essentials.rng,
+            clock=node_context.clock,
+            rng=node_context.rng,
         )
-        recovery = Execution(essentials.identity.node_id, host, essentials.epochs)
-        essentials.epochs.serve(holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=essentials.on_fatal)
+        recovery = Execution(node_context.identity.node_id, host, node_context.epochs)
+        node_context.epochs.serve(
+            holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=node_context.on_fatal
+        )
         try:
             await host.start()
-            network.follow(essentials, client.view, client.freshness)
+            network.follow(node_context, client.view, client.freshness)
             async with (
-                Tasks("metadata", lambda _name, error: essentials.on_fatal(error)) as tasks,
-                open_trail(essentials, network, host, client, local, peers, audit) as trail,
+                Tasks("metadata", lambda _name, error: node_context.on_fatal(error)) as tasks,
+                open_trail(node_context, network, host, client, local, peers, audit) as trail,
             ):
                 _ = network.routes.watch(partial(_heed_links, network, host))
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
@@ -123,30 +125,30 @@ def _heed_links(network: Network, host: Host) -> None:
         host.note_poor_links()
 
 
-def _databases(essentials: Essentials) -> Databases:
+def _databases(node_context: NodeContext) -> Databases:
     return Databases(
-        essentials.paths.groups,
-        cluster=essentials.identity.cluster_id,
-        files=essentials.files,
-        vfs=essentials.vfs,
-        started_unix_ms=essentials.clock.unix_ms(),
+        node_context.paths.groups,
+        cluster=node_context.identity.cluster_id,
+        files=node_context.files,
+        vfs=node_context.vfs,
+        started_unix_ms=node_context.clock.unix_ms(),
     )
 
 
-def _transport(essentials: Essentials, network: Network) -> GrpcTransport:
+def _transport(node_context: NodeContext, network: Network) -> GrpcTransport:
     transport = GrpcTransport(
-        node=essentials.identity.node_id,
+        node=node_context.identity.node_id,
         channels=network.channels,
-        epochs=essentials.epochs,
-        introduce=partial(network.introduce, essentials),
+        epochs=node_context.epochs,
+        introduce=partial(network.introduce, node_context),
     )
     transport.register(network.server)
     network.routes.is_overloaded = transport.gaps.is_overloaded
     return transport
 
 
-def _options(essentials: Essentials) -> HostOptions:
-    raft = essentials.settings.raft
+def _options(node_context: NodeContext) -> HostOptions:
+    raft = node_context.settings.raft
     return HostOptions(
         tick_ms=raft.tick_ms,
         election_ticks=raft.election_ticks,

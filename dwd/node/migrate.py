@@ -9,17 +9,17 @@ from pathlib import Path
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.releases import require_not_later
-from dwd.config.load import load_with_former_names
-from dwd.config.settings import Settings
+from dwd.features.upgrade.offline.history import Applied
+from dwd.features.upgrade.offline.images import imaging
+from dwd.features.upgrade.offline.migrator import Direction, Migrator, Run
+from dwd.node.config.load import load_with_former_names
+from dwd.node.config.settings import Settings
 from dwd.node.data_marker import DataMarker, read_marker
 from dwd.node.offline import migrator_of, stores_of
 from dwd.node.ownership import become_owner, caller
 from dwd.node.paths import claim_data, paths_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
-from dwd.upgrade.offline.images import imaging
-from dwd.upgrade.offline.ledger import Applied
-from dwd.upgrade.offline.migrator import Direction, Migrator, Run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

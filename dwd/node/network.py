@@ -9,27 +9,27 @@ from functools import partial
 
 import structlog
 
-from dwd.addresses.alone import require_alone
-from dwd.addresses.rpc.tell import GrpcTelling
-from dwd.addresses.whereabouts import Whereabouts
 from dwd.base.ids import NodeId, hex_id
+from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
+from dwd.net.discovery.duplicate_check import require_no_duplicate
+from dwd.net.discovery.rpc.gossip import GrpcGossip
+from dwd.net.discovery.table import AddressTable
+from dwd.net.rpc.admission import Limits
+from dwd.net.rpc.bulk.dialer import BulkDialer
+from dwd.net.rpc.bulk.listener import BulkListener
+from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.net.rpc.channels import Channels, Directory
+from dwd.net.rpc.routes.service import RoutingService
+from dwd.net.rpc.routes.table import Route, Routes
+from dwd.net.rpc.server import RpcServer
 from dwd.node.certificate import NodeCertificate
+from dwd.node.context import NodeContext
 from dwd.node.data_marker import read_marker
 from dwd.node.directory import Membership
-from dwd.node.essentials import Essentials
 from dwd.node.paths import load_peers, save_peers
-from dwd.observability.metrics import Audience, gauge
-from dwd.rpc.admission import Limits
-from dwd.rpc.bulk.dialer import BulkDialer
-from dwd.rpc.bulk.listener import BulkListener
-from dwd.rpc.bulk.tickets import BulkMode
-from dwd.rpc.channels import Channels, Directory
-from dwd.rpc.routes.service import RoutingService
-from dwd.rpc.routes.table import Route, Routes
-from dwd.rpc.server import RpcServer
-from dwd.upgrade.rpc.peer_releases import require_compatible_peers
+from dwd.runtime.observability.metrics import Audience, gauge
 
 OPERATORS_LEFT = gauge(
     "dwd.operators.certificate.left",
@@ -59,18 +59,18 @@ class Network:
     bulk: BulkListener | None
     dialer: BulkDialer
     certificate: NodeCertificate
-    whereabouts: Whereabouts
-    telling: GrpcTelling
+    whereabouts: AddressTable
+    telling: GrpcGossip
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, essentials: Essentials) -> AsyncIterator[Network]:
-        own = essentials.identity.node_id
-        whereabouts = Whereabouts(own, essentials.files, essentials.paths.addresses, essentials.clock)
-        membership = Membership(own, load_peers(essentials.files, essentials.paths), whereabouts.hints)
-        async with essentials.ports.ways(own, membership) as ways:
-            network = cls._over(ways, essentials, membership, whereabouts)
-            unwatch = OPERATORS_LEFT.watch(lambda: _operators_left(membership, essentials.clock.unix_ms()))
+    async def open(cls, node_context: NodeContext) -> AsyncIterator[Network]:
+        own = node_context.identity.node_id
+        whereabouts = AddressTable(own, node_context.files, node_context.paths.addresses, node_context.clock)
+        membership = Membership(own, load_peers(node_context.files, node_context.paths), whereabouts.hints)
+        async with node_context.ports.ways(own, membership) as ways:
+            network = cls._over(ways, node_context, membership, whereabouts)
+            unwatch = OPERATORS_LEFT.watch(lambda: _operators_left(membership, node_context.clock.unix_ms()))
             unwatch_detours = DETOURS.watch(lambda: _detours(network.routes.detours(), membership))
             try:
                 yield network
@@ -85,23 +85,27 @@ class Network:
 
     @classmethod
     def _over(
-        cls, ways: Directory, essentials: Essentials, membership: Membership, whereabouts: Whereabouts
+        cls, ways: Directory, node_context: NodeContext, membership: Membership, whereabouts: AddressTable
     ) -> Network:
         """Put the parts together. `ways` says where to dial a node, `membership` who may call."""
-        bounds = essentials.settings.limits
+        bounds = node_context.settings.limits
         routes = Routes(
-            whereabouts.node, essentials.identity.credential, ways, members=membership.committed, clock=essentials.clock
+            whereabouts.node,
+            node_context.identity.credential,
+            ways,
+            members=membership.committed,
+            clock=node_context.clock,
         )
         channels = routes.channels
         server = RpcServer(
-            str(essentials.settings.listen.grpc),
-            essentials.identity.credential,
+            str(node_context.settings.listen.grpc),
+            node_context.identity.credential,
             membership,
-            clock=essentials.clock,
+            clock=node_context.clock,
             limits=Limits(
                 calls_max=bounds.calls_max,
                 calls_per_peer_max=bounds.calls_per_peer_max,
-                connections_max=essentials.descriptors.grpc,
+                connections_max=node_context.descriptors.grpc,
             ),
         )
         network = cls(
@@ -109,38 +113,40 @@ class Network:
             routes=routes,
             channels=channels,
             server=server,
-            bulk=_bulk_listener(essentials),
-            dialer=BulkDialer(channels, essentials.settings.rpc.bulk, essentials.ports.detour),
+            bulk=_bulk_listener(node_context),
+            dialer=BulkDialer(channels, node_context.settings.rpc.bulk, node_context.ports.detour),
             certificate=NodeCertificate(
-                essentials.paths.identity, essentials.identity, essentials.clock, server, channels
+                node_context.paths.identity, node_context.identity, node_context.clock, server, channels
             ),
             whereabouts=whereabouts,
-            telling=GrpcTelling(channels, whereabouts, essentials.clock),
+            telling=GrpcGossip(channels, whereabouts, node_context.clock),
         )
         network.telling.register(network.server)
         RoutingService(ways, partial(routes.suspect, suddenly=True, tells=False)).register(server)
         return network
 
     async def require_alone(self) -> None:
-        """Refuse to run twice: raises Conflict when this node answers where it was before (`dwd.addresses.alone`)."""
+        """Refuse to run twice: raises Conflict when this node answers where it was before
+        (`dwd.net.discovery.duplicate_check`).
+        """
         own = self.whereabouts.node
         known = (self.whereabouts.before, self.membership.committed().get(own, ""))
-        await require_alone(self.telling, own, (place for place in known if place))
+        await require_no_duplicate(self.telling, own, (place for place in known if place))
 
-    async def require_compatible_peers(self, essentials: Essentials) -> None:
+    async def require_compatible_peers(self, node_context: NodeContext) -> None:
         """Raises VersionRefused when a running node is more than one series older than this one."""
         peers = self.membership.committed().keys() - {self.whereabouts.node}
-        marker = read_marker(essentials.files, essentials.paths.owner)
+        marker = read_marker(node_context.files, node_context.paths.owner)
         await require_compatible_peers(self.channels, peers, marker.version)
 
-    def introduce(self, essentials: Essentials, addresses: Mapping[NodeId, str]) -> None:
+    def introduce(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
         """Take over where nodes are from one that brings a replica here: control may come from a node that joined
         after this one, whose address is known from nowhere else.
         """
         if self.membership.introduce(addresses):
-            save_peers(essentials.files, essentials.paths, self.membership.committed())
+            save_peers(node_context.files, node_context.paths, self.membership.committed())
 
-    def follow(self, essentials: Essentials, view: ControlView, freshness: Freshness) -> None:
+    def follow(self, node_context: NodeContext, view: ControlView, freshness: Freshness) -> None:
         """Take addresses, members and operators from control, now and whenever it changes; who was removed or revoked
         is cut off. What operators ask is admitted while `freshness` says that the copy may be gone by.
         """
@@ -156,7 +162,7 @@ class Network:
             addresses = dict(self.membership.committed())
             if addresses != known:
                 known = addresses
-                save_peers(essentials.files, essentials.paths, addresses)
+                save_peers(node_context.files, node_context.paths, addresses)
             if self.membership.admit_operators(view.operators()):
                 ended = self.server.close_denied()
                 if ended:
@@ -172,12 +178,12 @@ class Network:
         self.server.close_peer(node)
 
 
-def _bulk_listener(essentials: Essentials) -> BulkListener | None:
-    rpc = essentials.settings.rpc
+def _bulk_listener(node_context: NodeContext) -> BulkListener | None:
+    rpc = node_context.settings.rpc
     if rpc.bulk is BulkMode.OFF:
         return None
     _log.warning("fragments travel between nodes without TLS", setting="rpc.bulk")
-    return BulkListener(essentials.settings.listen.grpc.host, rpc.bulk_port)
+    return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port)
 
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:

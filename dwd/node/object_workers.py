@@ -5,59 +5,59 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from dwd.blocks.healing.class_worker import ClassWorker
 from dwd.blocks.store import ErasureBlockStore
-from dwd.healing.class_worker import ClassWorker
-from dwd.lifecycle.restores import RestoreWorker
-from dwd.lifecycle.worker import LifecycleWorker
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.view import ControlView
-from dwd.node.essentials import Essentials
+from dwd.net.keys.keyring import Keyring
+from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
+from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
-from dwd.notifying.disk_room import DiskRoom
-from dwd.notifying.outbox_worker import OutboxWorker
-from dwd.notifying.webhook import HttpPoster, Webhook
-from dwd.notifying.worker import NotifyWorker
+from dwd.objects.lifecycle.restores import RestoreWorker
+from dwd.objects.lifecycle.worker import LifecycleWorker
+from dwd.objects.notifications.disk_budget import DiskBudget
+from dwd.objects.notifications.outbox_worker import OutboxWorker
+from dwd.objects.notifications.webhook import HttpPoster, Webhook
+from dwd.objects.notifications.worker import NotifyWorker
+from dwd.objects.tiering.orphan_sweep import TierSweep
+from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
-from dwd.security.keyring import Keyring
-from dwd.security.remote_keys import PURPOSE, open_remote_keys
-from dwd.transfer.depot_sweep import DepotSweep
-from dwd.transfer.depots import RemoteDepots
 
 
 def object_workers(
-    essentials: Essentials,
+    node_context: NodeContext,
     metadata: Metadata,
     catalogue: BlockCatalogue,
     store: ErasureBlockStore,
-    depots: RemoteDepots,
+    depots: RemoteTiers,
     tasks: Tasks,
 ) -> tuple[Worker, ...]:
     """Make the workers that look after objects. Each rests on nodes that lead no shard."""
-    meta, clock = metadata.client, essentials.clock
-    disk = partial(essentials.files.free_bytes, essentials.paths.data)
-    room = DiskRoom(node=essentials.identity.node_id, meta=meta, disk=disk, clock=clock)
+    meta, clock = metadata.client, node_context.clock
+    disk = partial(node_context.files.free_bytes, node_context.paths.data)
+    room = DiskBudget(node=node_context.identity.node_id, meta=meta, disk=disk, clock=clock)
     outbox = OutboxWorker(meta=meta, clock=clock, room=room)
     _ = tasks.spawn(outbox.export(), name="outbox gauges")
     return (
         LifecycleWorker(meta=meta, clock=clock),
         ClassWorker(meta=meta, catalogue=catalogue, store=store, clock=clock),
         RestoreWorker(meta=meta, clock=clock),
-        DepotSweep(meta=meta, depots=depots, clock=clock),
-        _notify_worker(essentials, metadata, tasks),
+        TierSweep(meta=meta, depots=depots, clock=clock),
+        _notify_worker(node_context, metadata, tasks),
         outbox,
     )
 
 
-def _notify_worker(essentials: Essentials, metadata: Metadata, tasks: Tasks) -> NotifyWorker:
+def _notify_worker(node_context: NodeContext, metadata: Metadata, tasks: Tasks) -> NotifyWorker:
     return NotifyWorker(
         meta=metadata.client,
-        clock=essentials.clock,
+        clock=node_context.clock,
         tasks=tasks,
         poster=HttpPoster(),
-        webhook_of=webhooks(metadata.client.view, essentials.keyring),
-        region=essentials.settings.s3.region,
+        webhook_of=webhooks(metadata.client.view, node_context.keyring),
+        region=node_context.settings.s3.region,
     )
 
 
@@ -70,7 +70,7 @@ def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | N
         row = view.remote(remote)
         if row is None or not row.endpoint:
             return None
-        secret = open_remote_keys(ring, remote, row.sealed_keys)[0] if row.source is KeySource.STORED else ""
+        secret = decrypt_remote_keys(ring, remote, row.sealed_keys)[0] if row.source is KeySource.STORED else ""
         return Webhook(name=name, url=f"{row.endpoint}/{path}", authority=row.authority, secret=secret)
 
     return webhook_of

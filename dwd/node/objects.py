@@ -8,29 +8,29 @@ from contextlib import asynccontextmanager
 import structlog
 
 from dwd.base.errors import DwError
+from dwd.base.settings.declaration import TIER
+from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
-from dwd.classification.screening import WriteScreen
-from dwd.devices.fragments import FragmentRouter
+from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.meta.client import MetaClient
+from dwd.node.context import ProcessContext
 from dwd.node.control_topology import ControlTopology
-from dwd.node.essentials import Basics
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
-from dwd.objects.bundler import Bundler
 from dwd.objects.context import Context
+from dwd.objects.memory_budgets import MemoryBudgets
+from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
-from dwd.objects.rooms import Rooms
+from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
-from dwd.settings.declaration import TIER
-from dwd.transfer.depots import RemoteDepots
 
 HASH_THREADS = 2
 _log = structlog.get_logger("dwd.node")
 
 
 def block_store(
-    basics: Basics, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, depots: RemoteDepots
+    basics: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, depots: RemoteTiers
 ) -> ErasureBlockStore:
     """Make the block store as the settings say."""
     return ErasureBlockStore(
@@ -48,7 +48,7 @@ def block_store(
 
 
 @asynccontextmanager
-async def open_objects(basics: Basics, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
+async def open_objects(basics: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
     """Put together what the object API of this node works with: requests and jobs share its memory."""
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:
@@ -62,8 +62,8 @@ async def open_objects(basics: Basics, meta: MetaClient, store: ErasureBlockStor
                     hashing=hashing,
                     tasks=tasks,
                     inline_bytes_max=basics.settings.s3.inline_bytes_max,
-                    rooms=Rooms(basics.clock),
-                    bundler=Bundler(store, tasks, basics.settings.s3.bundled_bytes_max),
+                    budgets=MemoryBudgets(basics.clock),
+                    batcher=PutBatcher(store, tasks, basics.settings.s3.bundled_bytes_max),
                     screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=basics.clock, rng=basics.rng),
                     rules=Rules(meta),
                     quotas=Quotas(meta, basics.clock),

@@ -14,16 +14,16 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.migrations import Scope
-from dwd.config.settings import Settings
-from dwd.devices.device_index import INDEX
+from dwd.blocks.devices.device_index import INDEX
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.offline.history import MigrationHistory
+from dwd.features.upgrade.offline.images import sweep
+from dwd.features.upgrade.offline.migrator import Direction, Migrator, Store
+from dwd.node.config.settings import Settings
+from dwd.node.context import NodeContext
 from dwd.node.data_marker import read_marker
-from dwd.node.essentials import Essentials
 from dwd.node.paths import paths_of
 from dwd.runtime.files import Files
-from dwd.upgrade.offline.catalogue import OFFLINE
-from dwd.upgrade.offline.images import sweep
-from dwd.upgrade.offline.ledger import Ledger
-from dwd.upgrade.offline.migrator import Direction, Migrator, Store
 
 _log = structlog.get_logger("dwd.node")
 
@@ -34,20 +34,22 @@ def stores_of(settings: Settings) -> tuple[Store, ...]:
 
 
 def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs: str = "") -> Migrator:
-    ledger = Ledger(files, paths_of(settings).migrations)
+    ledger = MigrationHistory(files, paths_of(settings).migrations)
     return Migrator(catalogue=OFFLINE, ledger=ledger, files=files, vfs=vfs, clock=clock, by=by)
 
 
 @asynccontextmanager
-async def migrated(essentials: Essentials) -> AsyncIterator[None]:
+async def migrated(node_context: NodeContext) -> AsyncIterator[None]:
     """Raises VersionRefused where the ledger has what this binary has not. A migration that fails is only logged."""
-    settings, files = essentials.settings, essentials.files
-    migrator = migrator_of(settings, files, essentials.clock, by="daemon", vfs=essentials.vfs)
+    settings, files = node_context.settings, node_context.files
+    migrator = migrator_of(settings, files, node_context.clock, by="daemon", vfs=node_context.vfs)
     migrator.ledger.require_known(migrator.catalogue)
 
     def migrate(direction: Direction) -> None:
         try:
-            runs = migrator.migrate(stores_of(settings), read_marker(files, essentials.paths.owner).version, direction)
+            runs = migrator.migrate(
+                stores_of(settings), read_marker(files, node_context.paths.owner).version, direction
+            )
         except DwError as error:
             _log.error("offline migrations failed", direction=direction, code=error.code, error=error.message)
             return
@@ -58,7 +60,7 @@ async def migrated(essentials: Essentials) -> AsyncIterator[None]:
             else:
                 log.error("a migration failed", code=run.error.code, error=run.error.message, hint=run.error.hint)
 
-    await asyncio.to_thread(sweep, essentials.paths.images)
+    await asyncio.to_thread(sweep, node_context.paths.images)
     await asyncio.to_thread(migrate, Direction.FORWARD)
     try:
         yield

@@ -12,17 +12,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from dwd.admin.rpc.issuing import Admitted, ask_for_operator
+from dwd.api.admin.rpc.issue_client import OperatorGrant, ask_for_operator
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import hex_id
 from dwd.base.user_files import read_keys, read_text
-from dwd.config.settings import Settings
+from dwd.net.pki import identity as identities
+from dwd.net.pki.credentials import request_certificate, request_for
+from dwd.node.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
-from dwd.security import identity as identities
-from dwd.security.credentials import request_certificate, request_for
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,7 +30,7 @@ class IssuedDirectory:
     """What was written where."""
 
     directory: Path
-    admitted: Admitted
+    admitted: OperatorGrant
 
 
 async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: Clock) -> IssuedDirectory:

@@ -1,6 +1,6 @@
 """Where a node keeps things below its two directories, and the claim that keeps a second daemon out.
 
-identity_dir/  identity.json, certificates, keys (dwd.security.identity)
+identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                keyring.sealed      the cluster keys, sealed to this node
                bootstrap.sealed    what a first node must still propose; gone once it has
                restore.sealed      the backup that a first node must still restore; gone once that job has begun
@@ -9,25 +9,25 @@ identity_dir/  identity.json, certificates, keys (dwd.security.identity)
                peers.json          addresses of the other nodes, for the time before control is there: a node whose
                                    data is gone must still be able to say so
                addresses.json      what this node told of its address, and what others told that control does not
-                                   confirm (dwd.addresses)
+                                   confirm (dwd.net.discovery)
                removed.json        the cluster removed this node (dwd.node.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.recoveries)
                starts.json         which copy of each directory is the newest (dwd.node.starts)
-               slot/               which release this node runs under a supervisor (dwd.slots.link)
+               slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
 data_dir/      node.json           whose data this is, and its active version (dwd.node.data_marker)
                lock                flocked by the running daemon
                started             the token of the last start
                recovery.json       which recovery epoch the data is of (dwd.raft.quorum_loss.epochs)
-               outage.json         this node has sent the alert that control has no quorum (dwd.alerting)
-               migrations/         the offline migrations that were applied here (dwd.upgrade.offline.ledger)
-               images/             what a trial or a dry run works on (dwd.upgrade.offline.images)
+               outage.json         this node has sent the alert that control has no quorum (dwd.features.alerting)
+               migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
+               images/             what a trial or a dry run works on (dwd.features.upgrade.offline.images)
                log/ groups/ snapshots/
-               metrics.sqlite      the history of this node's metrics (dwd.observability.history)
-               last-scan.json      this node's last scan for vulnerabilities (dwd.advisories.watch)
-               slo/                counts of SLOs that control does not have yet (dwd.slo.spool)
-               audit/              acts that the audit trail does not have yet (dwd.audit.spool)
+               metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
+               last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
+               slo/                counts of SLOs that control does not have yet (dwd.features.slo.spool)
+               audit/              acts that the audit trail does not have yet (dwd.features.audit.recording.spool)
                scratch/            what backups, drills and rehearsals of migrations need for a while
-               sql/                what queries put aside when their memory is full (dwd.sql.engine)
+               sql/                what queries put aside when their memory is full (dwd.features.sql.engine)
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from pathlib import Path
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.releases import SERIES, require_not_later
-from dwd.config.settings import Settings
+from dwd.node.config.settings import Settings
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.runtime.files import Files
 

@@ -15,17 +15,17 @@ from pathlib import Path
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.config.load import fault_of
-from dwd.config.settings import Settings
-from dwd.kubernetes.core.objects import Resource, ordinal_of
-from dwd.kubernetes.lobby import Lobby, secret_patch
-from dwd.kubernetes.ports import ApiServer
+from dwd.features.upgrade.kubernetes.core.objects import Resource, ordinal_of
+from dwd.features.upgrade.kubernetes.join_secret import JoinSecret, secret_patch
+from dwd.features.upgrade.kubernetes.ports import ApiServer
+from dwd.net.pki import identity as identities
+from dwd.node.config.load import fault_of
+from dwd.node.config.settings import Settings
 from dwd.node.initialise import initialise
-from dwd.node.joining import join
+from dwd.node.join import join
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE
 from dwd.runtime.system_errors import translated
-from dwd.security import identity as identities
 
 POLL_SECONDS = 1.0
 TOKEN_SECONDS = 300.0
@@ -44,7 +44,7 @@ class Preparation:
         """Raises SafetyRefused for the volume of another cluster, and what `initialise`, `join` and the API raise."""
         node, stateful_set = self.settings.node, self.settings.kubernetes.stateful_set
         first = ordinal_of(stateful_set, node.name) == 0
-        lobby, operator_dir = Lobby(self.api, stateful_set), node.identity_dir.parent / "operator"
+        lobby, operator_dir = JoinSecret(self.api, stateful_set), node.identity_dir.parent / "operator"
         _make_private(node.identity_dir, operator_dir)
         if not identities.exists(node.identity_dir):
             if first and not (await lobby.read()).cluster:
@@ -62,7 +62,7 @@ class Preparation:
         await self._publish_key(_first_key(operator_dir / "s3.json"))
         self.say(f"{node.name} is a node of cluster {cluster}, in zone {node.zone}")
 
-    async def _token(self, lobby: Lobby) -> str:
+    async def _token(self, lobby: JoinSecret) -> str:
         name = self.settings.node.name
         self.say(f"{name} waits for a join token in the Secret {lobby.name}")
         await lobby.ask(name)  # a token of an earlier attempt may be used or too old
@@ -81,7 +81,7 @@ class Preparation:
             hint="the cluster needs a quorum; if all its volumes are gone, uninstall the chart and install it anew",
         )
 
-    async def _sign_in(self, lobby: Lobby, cluster: str) -> None:
+    async def _sign_in(self, lobby: JoinSecret, cluster: str) -> None:
         notices = await lobby.claim(cluster)
         if self.settings.node.name in notices.tokens:
             await lobby.leave(self.settings.node.name)

@@ -10,13 +10,13 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 
-from dwd.alerting.core.rule import Rule
-from dwd.alerting.rules.table import RULES
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
-from dwd.devices.service import LocalFragments
-from dwd.rpc.bulk.dialer import Detour
-from dwd.rpc.channels import Directory
+from dwd.blocks.devices.service import LocalFragments
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.rules.table import RULES
+from dwd.net.rpc.bulk.dialer import Detour
+from dwd.net.rpc.channels import Directory
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles

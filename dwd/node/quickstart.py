@@ -18,15 +18,15 @@ from pathlib import Path
 from dwd.base.client_variables import CONTEXT_VARIABLE, s3_variables, shell_lines
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.config.check import check
-from dwd.config.faults import refuse
-from dwd.config.load import load
-from dwd.config.settings import Settings
+from dwd.net.pki import identity
+from dwd.node.config.check import check
+from dwd.node.config.faults import refuse
+from dwd.node.config.load import load
+from dwd.node.config.settings import Settings
 from dwd.node.initialise import initialise
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translated
-from dwd.security import identity
 
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 

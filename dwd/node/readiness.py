@@ -10,17 +10,17 @@ from collections.abc import Iterable
 
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
+from dwd.blocks.placement.topology import DeviceView
+from dwd.features.backup.restore.wiring import restore_check
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.background import Background
-from dwd.node.catching_up import CatchingUp
-from dwd.node.dr.restore import restore_check
+from dwd.node.catch_up import CatchUpCheck
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.observability.health import Health
-from dwd.placement.core.layout import Layout
-from dwd.placement.settings import AUTOMATIC_LAYOUT
-from dwd.placement.topology import DeviceView
+from dwd.runtime.observability.health import Health
 
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})
 
@@ -57,11 +57,11 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
     health.add_ready("disks", background.regions.why_not_ready)
-    health.add_ready("restore", restore_check(background.essentials, background.dr))
-    if background.essentials.settings.kubernetes.stateful_set:
+    health.add_ready("restore", restore_check(background.node_context, background.dr))
+    if background.node_context.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
         health.add_ready("placed", placed)
-    catching_up = CatchingUp(metadata.host, background.essentials.clock)
+    catching_up = CatchUpCheck(metadata.host, background.node_context.clock)
     _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
     health.add_ready("replicas", catching_up.why_not)
     return health

@@ -27,21 +27,21 @@ from dwd.base.errors import (
     SafetyRefused,
 )
 from dwd.base.ids import stamp_ms
-from dwd.config.check import EARLIEST, LATEST
-from dwd.config.settings import Settings
 from dwd.meta.core.control.queries import Topology
+from dwd.net.keys.keyring import decrypt_keyring
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import Authority, decrypt_authority
+from dwd.net.pki.credentials import certificate_pem, request_certificate
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.peers import load_certificate
+from dwd.net.pki.trust import authorities_of, authority_name
+from dwd.node.config.check import EARLIEST, LATEST
+from dwd.node.config.settings import Settings
 from dwd.node.paths import Paths, claim_data, paths_of
 from dwd.node.recoveries import Recovery, record
 from dwd.node.removal import removed, require_not_removed
 from dwd.node.stopped_control import NO_COPY, StoppedControl, read_stopped
 from dwd.runtime.files import Files
-from dwd.security import identity as identities
-from dwd.security.authority import Authority, open_authority
-from dwd.security.credentials import certificate_pem, request_certificate
-from dwd.security.identity import Identity
-from dwd.security.keyring import open_keyring
-from dwd.security.peers import load_certificate
-from dwd.security.trust import authorities_of, authority_name
 
 LASTS = timedelta(days=1)
 BEHIND = timedelta(minutes=10)
@@ -137,8 +137,8 @@ def _authority(identity: Identity, topology: Topology, files: Files, paths: Path
     trouble: DwError | None = None
     for box in boxes:
         try:
-            return open_authority(
-                open_keyring(identity.sealing, box),
+            return decrypt_authority(
+                decrypt_keyring(identity.sealing, box),
                 cluster.cluster,
                 certificate=cluster.authority_certificate,
                 sealed_key=cluster.sealed_authority_key,

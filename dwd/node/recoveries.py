@@ -11,14 +11,14 @@ from datetime import datetime
 
 import structlog
 
-from dwd.audit.ports import Trail
-from dwd.base.audit.acts import Act, Kind, Outcome
 from dwd.base.errors import DwError
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.net.pki.credentials import Credential
+from dwd.net.pki.peers import load_certificate
 from dwd.node.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
-from dwd.security.credentials import Credential
-from dwd.security.peers import load_certificate
 
 KEPT_MAX = 50
 ACTION = "node:RecoverIdentity"
@@ -64,11 +64,11 @@ def tell(files: Files, paths: Paths) -> None:
         _log.warning("this node's certificate was recovered", **asdict(one))
 
 
-def audit(files: Files, paths: Paths, credential: Credential, trail: Trail) -> None:
+def audit(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -> None:
     """Tell the audit trail when the daemon starts with a recovered certificate. It does so at each such start."""
     if (recovery := _recovery_of(files, paths, credential)) is not None:
         trail.note(
-            Act(
+            AuditEvent(
                 at_ms=recovery.unix_ms,
                 kind=Kind.ADMIN,
                 outcome=Outcome.OK,

@@ -11,56 +11,56 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
-from dwd.accounts.receiver import AccountReceiver
-from dwd.accounts.sender import AccountSender
-from dwd.admin.context import RegionParts
+from dwd.api.admin.context import RegionContext
+from dwd.api.s3.rpc.forwarding import Forwarding
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation
-from dwd.conflicts.worker import OPEN, Resolver
-from dwd.custody.anchors.region import hold_roots_of_others
-from dwd.failover.gate import Gate
-from dwd.failover.isolation import Isolation, WhenCutOff, when_cut_off
-from dwd.failover.lookout import Lookout
-from dwd.failover.parts import FailoverParts
-from dwd.failover.warden import Warden
-from dwd.federation.council import Council
-from dwd.federation.enrolment import Enrolment
-from dwd.federation.herald import Herald
-from dwd.federation.ports import Links
-from dwd.federation.rpc.links import GrpcLinks
-from dwd.gateway.rpc.forwarding import Forwarding
-from dwd.geo.anti_entropy import AntiEntropy
-from dwd.geo.borrowing import Borrower
-from dwd.geo.census import Census
-from dwd.geo.copies import CopyCheck
-from dwd.geo.doubts import Doubts
-from dwd.geo.lag_watch import LagWatch
-from dwd.geo.leaving import DropCopiesKind, LeftBuckets
-from dwd.geo.lending import Lender
-from dwd.geo.levels import Levels
-from dwd.geo.receiver import Receiver
-from dwd.geo.rollback.guard import GuardedLinks
-from dwd.geo.rollback.watermarks import ASK_SECONDS, Watermarks
-from dwd.geo.rollback.worker import RollbackWatch
-from dwd.geo.seeded import SeedWatch
-from dwd.geo.sender import Sender
-from dwd.geo.throttle import Throttle
-from dwd.geo.uploads import UploadLister
-from dwd.jobs.book import JobBook
+from dwd.features.audit.retention.anchors.region import hold_roots_of_others
 from dwd.meta.core.control.state import Part
-from dwd.node.essentials import Essentials
+from dwd.meta.jobs.store import JobStore
+from dwd.net.keys.keyring import Keyring
+from dwd.node.context import NodeContext
 from dwd.node.network import Network
 from dwd.node.object_workers import webhooks
 from dwd.node.strong import serve_strong
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.regions_port import STARTING
+from dwd.regions.accounts.receiver import AccountReceiver
+from dwd.regions.accounts.sender import AccountSender
+from dwd.regions.conflicts.worker import OPEN, Resolver
+from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.isolation import Isolation, WhenCutOff, when_cut_off
+from dwd.regions.failover.region_prober import RegionProber
+from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.membership.config_gossip import ConfigGossip
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.enrolment import Enrolment
+from dwd.regions.membership.ports import Links
+from dwd.regions.membership.rpc.links import GrpcLinks
+from dwd.regions.replication.anti_entropy import AntiEntropy
+from dwd.regions.replication.copies import CopyCheck
+from dwd.regions.replication.drop_copies import DropCopiesKind, LeftBuckets
+from dwd.regions.replication.horizon_check import HorizonCheck
+from dwd.regions.replication.lag_watch import LagWatch
+from dwd.regions.replication.levels import Levels
+from dwd.regions.replication.read_through_client import ReadThroughClient
+from dwd.regions.replication.read_through_server import ReadThroughServer
+from dwd.regions.replication.receiver import Receiver
+from dwd.regions.replication.remote_usage import RemoteUsage
+from dwd.regions.replication.rollback.guard import GuardedLinks
+from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Watermarks
+from dwd.regions.replication.rollback.worker import RollbackWatch
+from dwd.regions.replication.seeded import SeedWatch
+from dwd.regions.replication.sender import Sender
+from dwd.regions.replication.throttle import Throttle
+from dwd.regions.replication.uploads import UploadLister
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
-from dwd.security.keyring import Keyring
 
 
 class NodeRegions:
@@ -87,37 +87,37 @@ class NodeRegions:
         self._watermarks = watermarks = Watermarks(meta=meta, links=links, clock=clock)
         purged = GuardedLinks(links, watermarks.require_purged, clock)
         current = GuardedLinks(links, watermarks.require_current, clock)
-        council = Council(meta=meta, links=links, clock=clock, rng=rng)
-        herald = Herald(meta=meta, council=council, clock=clock)
+        paxos = ConfigPaxos(meta=meta, links=links, clock=clock, rng=rng)
+        gossip = ConfigGossip(meta=meta, paxos=paxos, clock=clock)
         lag = LagWatch(meta=meta, clock=clock)
         throttle = Throttle(meta=meta, lag=lag, clock=clock)
         accounts = AccountSender(
             meta=meta, links=links, ring=ring, clock=clock, tasks=tasks, wake=partial(workers.wake, AccountSender.name)
         )
-        gate = Gate(
-            meta=meta, links=links, council=council, accounts=accounts, throttle=throttle, disks=watermarks, clock=clock
+        gate = WriteGate(
+            meta=meta, links=links, paxos=paxos, accounts=accounts, throttle=throttle, disks=watermarks, clock=clock
         )
-        anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=herald.silences)
-        lookout = Lookout(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
+        anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=gossip.silences)
+        prober = RegionProber(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         sender = Sender(
             context=objects, links=purged, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
         )
         switch, self._keeper, self._memory = serve_strong(
-            objects, links=links, council=council, gate=gate, sender=sender, watermarks=watermarks, rng=rng
+            objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
-        self.parts = RegionParts(
+        self.parts = RegionContext(
             links=links,
             objects=objects,
-            council=council,
+            paxos=paxos,
             lag=lag,
             throttle=throttle,
             anti_entropy=anti_entropy,
-            herald=herald,
+            gossip=gossip,
             webhooks=webhooks(meta.view, ring),
-            enrolment=Enrolment(cluster=cluster, meta=meta, council=council, clock=clock),
+            enrolment=Enrolment(cluster=cluster, meta=meta, paxos=paxos, clock=clock),
             accounts=accounts,
-            failover=FailoverParts(
-                meta=meta, council=council, gate=gate, lookout=lookout, anti_entropy=anti_entropy, clock=clock
+            failover=FailoverContext(
+                meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
             ),
             sender=sender,
             strong=switch,
@@ -142,40 +142,40 @@ class NodeRegions:
             clock=clock,
         )
         self._seeded = SeedWatch(meta=meta, links=current, clock=clock)
-        objects.regions.lenders = Borrower(objects, links)
+        objects.regions.lenders = ReadThroughClient(objects, links)
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
-        census = Census(meta=meta, links=links, clock=clock)
+        census = RemoteUsage(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = census.abroad, census
         objects.regions.disks = self.parts.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
-        Lender(objects, sender.courier).serve(current)
+        ReadThroughServer(objects, sender.replicator).serve(current)
         CopyCheck(objects).serve(current)
         hold_roots_of_others(links, meta, clock)
-        Receiver(objects, Doubts(meta, purged, clock)).serve(purged)
+        Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.parts.lag).serve()
 
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, essentials: Essentials, network: Network, objects: Context, tasks: Tasks, workers: WorkerRunner
+        cls, node_context: NodeContext, network: Network, objects: Context, tasks: Tasks, workers: WorkerRunner
     ) -> AsyncIterator[NodeRegions]:
         """Listens for other regions, where the settings say so. Raises Unavailable when the port is taken."""
-        listen, view = essentials.settings.listen.regions, objects.meta.view
+        listen, view = node_context.settings.listen.regions, objects.meta.view
         links = GrpcLinks(
             listen="" if listen is None else str(listen),
-            proxies=essentials.settings.cluster.proxies_by_region,
+            proxies=node_context.settings.cluster.proxies_by_region,
             credential=network.certificate.identity.credential,
             federation=lambda: None if view.topology_or_none() is None else view.federation(),
-            clock=essentials.clock,
+            clock=node_context.clock,
         )
         async with AsyncExitStack() as stack:
             stack.push_async_callback(links.close)
             regions = cls(
-                cluster=essentials.identity.cluster_id,
+                cluster=node_context.identity.cluster_id,
                 links=links,
                 objects=objects,
-                ring=essentials.keyring,
-                rng=essentials.rng,
+                ring=node_context.keyring,
+                rng=node_context.rng,
                 tasks=tasks,
                 workers=workers,
             )
@@ -185,14 +185,14 @@ class NodeRegions:
             network.certificate.also_show(links)
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
             stack.enter_context(regions.parts.lag.exported())
-            stack.enter_context(regions.parts.failover.lookout.exported())
+            stack.enter_context(regions.parts.failover.prober.exported())
             port = await links.start()
             regions.parts = replace(regions.parts, knock=links.knock)
             if listen is not None and not listen.is_wildcard:
                 regions.parts = replace(regions.parts, address=str(replace(listen, port=port)))
             yield regions
 
-    def start(self, jobs: JobBook | None = None) -> None:
+    def start(self, jobs: JobStore | None = None) -> None:
         """Sets the workers to work as soon as this cluster is a region. Without `jobs` no copies are dropped."""
         self._once(lambda _: True, self._begin)
         if jobs is not None:
@@ -241,10 +241,10 @@ class NodeRegions:
         parts, view = self.parts, self._view
         _ = self._tasks.spawn(self._watermarks.check_at_start(self._first_check), name=RollbackWatch.name)
         for worker in (
-            parts.herald,
+            parts.gossip,
             parts.failover.gate,
-            parts.failover.lookout,
-            Warden(parts.failover),
+            parts.failover.prober,
+            AutoFailover(parts.failover),
             parts.accounts,
             self._resolver,
             self._settler,
@@ -257,8 +257,8 @@ class NodeRegions:
         self._workers.add(parts.anti_entropy)
         self._workers.add(self._seeded, pace=PACE_FULL)
         view.watch(self._seeded.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
-        view.watch(partial(self._workers.wake, Gate.name), frozenset({Part.REGIONS}))
-        view.watch(partial(self._workers.wake, Warden.name), frozenset({Part.REGIONS}))
+        view.watch(partial(self._workers.wake, WriteGate.name), frozenset({Part.REGIONS}))
+        view.watch(partial(self._workers.wake, AutoFailover.name), frozenset({Part.REGIONS}))
         view.watch(parts.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
         view.watch(self._resolver.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
         view.watch(partial(self._workers.wake, self._settler.name), frozenset({Part.ACCOUNTS}))

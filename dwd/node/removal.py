@@ -19,10 +19,10 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied, SafetyRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import Topology
+from dwd.net.pki.identity import Identity
 from dwd.node.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.worker import Progress
-from dwd.security.identity import Identity
 
 FORMAT = 1
 REMOVED = "node.removed"

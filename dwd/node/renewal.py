@@ -20,20 +20,20 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.units import time_left
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import ClusterRow
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import decrypt_authority
+from dwd.net.pki.credentials import Credential, certificate_pem, request_certificate
+from dwd.net.pki.renewal import Alarm, alarm_of, is_due
+from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
 from dwd.node.certificate import NodeCertificate
-from dwd.node.essentials import Essentials
+from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.recoveries import recovered_since
-from dwd.observability.metrics import Audience, counter
 from dwd.raft.host.clock_guard import ClockStatus
+from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
-from dwd.security import identity as identities
-from dwd.security.authority import open_authority
-from dwd.security.credentials import Credential, certificate_pem, request_certificate
-from dwd.security.keyring import Keyring
-from dwd.security.renewal import Alarm, alarm_of, is_due
-from dwd.security.trust import authorities_of, authority_name, bundle_of
 
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
@@ -144,7 +144,7 @@ class CertificateWorker:
         return calm and status.voters > 1 and status.offset_seconds is None
 
     async def _renew(self, cluster: ClusterRow) -> None:
-        authority = open_authority(
+        authority = decrypt_authority(
             self._ring,
             cluster.cluster,
             certificate=cluster.authority_certificate,
@@ -188,7 +188,7 @@ class CertificateWorker:
         self._told = alarm
 
 
-def certificate_worker(essentials: Essentials, network: Network, metadata: Metadata) -> CertificateWorker:
+def certificate_worker(node_context: NodeContext, network: Network, metadata: Metadata) -> CertificateWorker:
     """Make the worker that renews this node's certificate."""
     view = metadata.client.view
 
@@ -201,12 +201,12 @@ def certificate_worker(essentials: Essentials, network: Network, metadata: Metad
 
     return CertificateWorker(
         own=network.certificate,
-        ring=essentials.keyring,
+        ring=node_context.keyring,
         topology=view.topology_or_none,
         is_fresh=is_fresh,
         clock_status=metadata.host.clock,
-        clock=essentials.clock,
-        lasting=timedelta(minutes=essentials.settings.identity.certificate_minutes),
-        names=(essentials.settings.advertise.host,),
-        recovered_since=partial(recovered_since, essentials.files, essentials.paths),
+        clock=node_context.clock,
+        lasting=timedelta(minutes=node_context.settings.identity.certificate_minutes),
+        names=(node_context.settings.advertise.host,),
+        recovered_since=partial(recovered_since, node_context.files, node_context.paths),
     )

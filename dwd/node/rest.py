@@ -5,30 +5,30 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from dwd.api.rest.authentication import Authenticator, ControlTokens
+from dwd.api.rest.blobs.table import ENDPOINTS
+from dwd.api.rest.description import description
+from dwd.api.rest.options import RestOptions
+from dwd.api.rest.probes import probes, region_probes
+from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
+from dwd.api.rest.server import RestServer
 from dwd.base.regions import Federation
+from dwd.base.validation.rates import Rate
 from dwd.base.version import VERSION
-from dwd.config.values import Address
-from dwd.node.essentials import Essentials
+from dwd.features.sql.ports import Queries
+from dwd.features.sql.rest.endpoints import sql_endpoints
+from dwd.features.sql.rest.pages import Pages
+from dwd.features.upgrade.regions.weight import Weight
+from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
-from dwd.node.tls import ReloadingTls
 from dwd.objects.service import ObjectService
-from dwd.observability.health import Health
-from dwd.rest.authentication import Authenticator, ControlTokens
-from dwd.rest.blobs.table import ENDPOINTS
-from dwd.rest.description import description
-from dwd.rest.options import RestOptions
-from dwd.rest.probes import probes, region_probes
-from dwd.rest.rpc.table import admin_endpoints, admin_tags
-from dwd.rest.server import RestServer
-from dwd.rest.sql.endpoints import sql_endpoints
-from dwd.rest.sql.pages import Pages
-from dwd.sql.ports import Queries
-from dwd.upgrade.regions.weight import Weight
-from dwd.validation.rates import Rate
+from dwd.runtime.config.values import Address
+from dwd.runtime.observability.health import Health
 
 
 def rest_server(
-    essentials: Essentials,
+    node_context: NodeContext,
     metadata: Metadata,
     objects: ObjectService,
     servicers: Sequence[object],
@@ -39,28 +39,28 @@ def rest_server(
 ) -> RestServer:
     """Make the server of the REST API, not started yet. `servicers` are those of the admin API."""
     view = metadata.client.view
-    weight = Weight(metadata.client, essentials.clock)
+    weight = Weight(metadata.client, node_context.clock)
     region = region_probes(
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),
         weight.percent,
         why_diverted,
     )
-    authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), essentials.clock)
+    authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), node_context.clock)
     sql = sql_endpoints(queries, authenticator, Pages())
     endpoints = (*ENDPOINTS, *sql, *admin_endpoints(servicers), *probes(health), *region)
     return RestServer(
         (*endpoints, description(endpoints, VERSION, admin_tags(servicers))),
         objects,
         authenticator,
-        essentials.clock,
-        _options(essentials, tls),
-        essentials.seam,
+        node_context.clock,
+        _options(node_context, tls),
+        node_context.middleware,
     )
 
 
-def _options(essentials: Essentials, tls: ReloadingTls | None) -> RestOptions:
-    settings, connections = essentials.settings, essentials.descriptors.admin
+def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions:
+    settings, connections = node_context.settings, node_context.descriptors.admin
     address: Address = settings.listen.admin
     defaults = RestOptions()
     return replace(

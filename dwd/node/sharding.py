@@ -4,42 +4,42 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.jobs.book import JobBook
+from dwd.cluster.sharding.balancer_worker import BalancerWorker
+from dwd.cluster.sharding.claims import ClaimsWorker
+from dwd.cluster.sharding.context import ShardContext
+from dwd.cluster.sharding.gauges import Gauges
+from dwd.cluster.sharding.resharder import Resharder
+from dwd.cluster.sharding.rpc.reports import GrpcReporters
+from dwd.cluster.sharding.store import BalancerStore
+from dwd.cluster.sharding.survey import ShardSurvey
+from dwd.meta.jobs.store import JobStore
 from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.meta.workers.leaderships import LeadershipWorker
-from dwd.node.essentials import Essentials
+from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.runtime.worker import Worker
-from dwd.sharding.books import Books
-from dwd.sharding.claims import ClaimsWorker
-from dwd.sharding.gauges import Gauges
-from dwd.sharding.parts import ShardParts
-from dwd.sharding.resharder import Resharder
-from dwd.sharding.rpc.reports import GrpcReporters
-from dwd.sharding.steering_worker import SteeringWorker
-from dwd.sharding.survey import ShardSurvey
 
 
-def shard_parts(
-    essentials: Essentials, network: Network, metadata: Metadata, jobs: Callable[[], JobBook]
-) -> ShardParts:
-    node, meta, clock = essentials.identity.node_id, metadata.client, essentials.clock
+def shard_context(
+    node_context: NodeContext, network: Network, metadata: Metadata, jobs: Callable[[], JobStore]
+) -> ShardContext:
+    node, meta, clock = node_context.identity.node_id, metadata.client, node_context.clock
     gauges = Gauges(node=node, host=metadata.host, meta=meta, meter=metadata.databases.meter, clock=clock)
-    survey, books = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), Books(meta, clock)
-    steering = SteeringWorker(meta=meta, survey=survey, books=books, jobs=jobs, clock=clock)
-    return ShardParts(gauges=gauges, survey=survey, books=books, steering=steering)
+    survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)
+    balancer = BalancerWorker(meta=meta, survey=survey, store=store, jobs=jobs, clock=clock)
+    return ShardContext(gauges=gauges, survey=survey, store=store, balancer=balancer)
 
 
 def shard_workers(
-    essentials: Essentials, network: Network, metadata: Metadata, parts: ShardParts
+    node_context: NodeContext, network: Network, metadata: Metadata, parts: ShardContext
 ) -> tuple[Worker, ...]:
-    leaderships = GrpcLeaderships(essentials.identity.node_id, metadata.host, network.channels, essentials.clock)
+    leaderships = GrpcLeaderships(node_context.identity.node_id, metadata.host, network.channels, node_context.clock)
     spreading = LeadershipWorker(
-        client=metadata.client, leaderships=leaderships, loads=parts.steering.notable_loads, clock=essentials.clock
+        client=metadata.client, leaderships=leaderships, loads=parts.balancer.notable_loads, clock=node_context.clock
     )
-    meta, clock = metadata.client, essentials.clock
+    meta, clock = metadata.client, node_context.clock
     resharder = Resharder(
-        node=essentials.identity.node_id, host=metadata.host, databases=metadata.databases, meta=meta, clock=clock
+        node=node_context.identity.node_id, host=metadata.host, databases=metadata.databases, meta=meta, clock=clock
     )
-    return parts.gauges, parts.steering, spreading, resharder, ClaimsWorker(meta=meta, clock=clock)
+    return parts.gauges, parts.balancer, spreading, resharder, ClaimsWorker(meta=meta, clock=clock)

@@ -5,30 +5,30 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.units import counted
-from dwd.config.settings import Settings
+from dwd.features.upgrade.slots.cleanup import rollback_target
+from dwd.features.upgrade.slots.core.activation import ActivationRecord, ActivationStatus
+from dwd.features.upgrade.slots.link import ActiveLink
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
+from dwd.node.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.runtime.processes import lock_holder
-from dwd.slots.core.stint import Standing, Stint
-from dwd.slots.link import ActiveLink
-from dwd.slots.pruning import way_back
-from dwd.slots.shelf import Shelf, Slot
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Listing:
-    shelf: Shelf
-    stint: Stint | None
+    release_dir: ReleaseDirectory
+    activation: ActivationRecord | None
     pid: int | None
     """The daemon that holds the node's data."""
 
     def document(self) -> dict[str, object]:
-        stint = self.stint or Stint(release="")
+        activation = self.activation or ActivationRecord(release="")
         return {
-            "active": stint.release,
-            "previous": stint.previous,
-            "on_probation": stint.standing is Standing.PROBATION,
-            "crashes": stint.crashes,
-            "went_back": stint.went_back,
+            "active": activation.release,
+            "previous": activation.previous,
+            "on_probation": activation.standing is ActivationStatus.PROBATION,
+            "crashes": activation.crashes,
+            "went_back": activation.went_back,
             "pid": self.pid,
             "slots": [
                 {"release": str(slot.release), "path": str(slot.path), "origin": _origin(slot)} for slot in self._slots
@@ -37,27 +37,29 @@ class Listing:
 
     def text(self) -> str:
         lines = [f"{slot.release!s:<10} {self._role(slot):<22} {_origin(slot)}" for slot in self._slots]
-        lines = lines or [f"{self.shelf.root} holds no slot"]
+        lines = lines or [f"{self.release_dir.root} holds no slot"]
         lines.append(f"the daemon runs as process {self.pid}" if self.pid else "no daemon runs")
-        if self.stint is not None and self.stint.crashes:
-            lines.append(f"it ended unasked {counted(self.stint.crashes, 'time')} since the last switch")
-        if self.stint is not None and self.stint.went_back:
-            lines.append(f"the node went back by itself: {self.stint.went_back}")
+        if self.activation is not None and self.activation.crashes:
+            lines.append(f"it ended unasked {counted(self.activation.crashes, 'time')} since the last switch")
+        if self.activation is not None and self.activation.went_back:
+            lines.append(f"the node went back by itself: {self.activation.went_back}")
         return "\n".join(lines)
 
     @property
     def _slots(self) -> list[Slot]:
-        return [self.shelf.place(release) for release in self.shelf.releases()]
+        return [self.release_dir.place(release) for release in self.release_dir.releases()]
 
     def _role(self, slot: Slot) -> str:
-        if self.stint is not None and self.stint.release == str(slot.release):
-            return "active, on probation" if self.stint.standing is Standing.PROBATION else "active"
-        return "the way back" if slot.release == way_back(self.stint) else "installed"
+        if self.activation is not None and self.activation.release == str(slot.release):
+            return "active, on probation" if self.activation.standing is ActivationStatus.PROBATION else "active"
+        return "the way back" if slot.release == rollback_target(self.activation) else "installed"
 
 
-def listing_of(settings: Settings, shelf: Shelf) -> Listing:
+def listing_of(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
     paths = paths_of(settings)
-    return Listing(shelf=shelf, stint=ActiveLink(paths.slot, shelf).read(), pid=lock_holder(paths.lock))
+    return Listing(
+        release_dir=release_dir, activation=ActiveLink(paths.slot, release_dir).read(), pid=lock_holder(paths.lock)
+    )
 
 
 def _origin(slot: Slot) -> str:

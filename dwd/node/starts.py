@@ -2,7 +2,8 @@
 
 Each start writes a new token into the directory and, beside the identity, which token it must hold from then on. An
 older copy holds an older token. Its log lacks entries and votes that this node may have acknowledged, its devices
-lack fragments: the log is then distrusted as after a cut tail (dwd.raft.core.doubt), the devices are recounted.
+lack fragments: the log is then distrusted as after a cut tail (dwd.raft.core.unverified_tail), the devices are
+recounted.
 
     identity_dir/starts.json   {directory: [tokens that count as current]}; two while one replaces the other
     DIRECTORY/started          the token
@@ -30,7 +31,7 @@ TOKEN_BYTES = 16
 _log = structlog.get_logger("dwd.node")
 
 
-class Starts:
+class StartTokens:
     def __init__(self, paths: Paths, files: Files, rng: Rng) -> None:
         self._record = paths.starts
         self._files = files

@@ -12,11 +12,11 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, hex_id
-from dwd.devices.service import LocalFragments
-from dwd.devices.telemetry import watch_space
-from dwd.node.device_keeper import DeviceKeeper
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.telemetry import watch_space
+from dwd.node.context import NodeContext
+from dwd.node.device_monitor import DeviceMonitor
 from dwd.node.devices import DeviceOpener, DeviceSet, DeviceSetup, open_devices
-from dwd.node.essentials import Essentials
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import started_pool
@@ -30,50 +30,50 @@ _log = structlog.get_logger("dwd.node")
 class Storage:
     log: RaftLog
     devices: DeviceSet
-    keeper: DeviceKeeper
+    keeper: DeviceMonitor
     fragments: LocalFragments
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, essentials: Essentials) -> AsyncIterator[Storage]:
+    async def open(cls, node_context: NodeContext) -> AsyncIterator[Storage]:
         """Open the log and the devices. Raises StorageFailed, Corrupt, VersionRefused; a device that cannot serve does
         not stop the node.
         """
-        settings = essentials.settings
+        settings = node_context.settings
         async with AsyncExitStack() as stack:
             log = await RaftLog.open(
-                files=essentials.files,
-                directory=essentials.paths.log,
-                rng=essentials.rng,
-                on_fatal=essentials.on_fatal,
+                files=node_context.files,
+                directory=node_context.paths.log,
+                rng=node_context.rng,
+                on_fatal=node_context.on_fatal,
                 options=RaftLogOptions(budget_bytes=settings.raft.log_bytes_max),
-                distrusted=essentials.data_is_old,
+                distrusted=node_context.data_is_old,
             )
             stack.push_async_callback(log.close)
-            essentials.starts.renew(essentials.paths.data)
+            node_context.starts.renew(node_context.paths.data)
             setup = DeviceSetup(
-                files=essentials.files,
-                vfs=essentials.vfs,
-                paths=essentials.paths,
-                cluster=essentials.identity.cluster_id,
+                files=node_context.files,
+                vfs=node_context.vfs,
+                paths=node_context.paths,
+                cluster=node_context.identity.cluster_id,
                 make_pool=partial(_threads, stack),
-                clock=essentials.clock,
-                rng=essentials.rng,
+                clock=node_context.clock,
+                rng=node_context.rng,
                 volume_bytes=settings.blocks.volume_bytes,
                 reserve_share=settings.blocks.reserve_percent / 100,
-                data_is_fresh=essentials.claim.fresh,
-                starts=essentials.starts,
+                data_is_fresh=node_context.claim.fresh,
+                starts=node_context.starts,
                 on_failed=_device_failed,
             )
             opener = DeviceOpener(setup, settings.devices)
             devices = await open_devices(setup, opener)
-            fragments = essentials.ports.fragments(essentials.clock)
+            fragments = node_context.ports.fragments(node_context.clock)
             stack.push_async_callback(fragments.close)
             for device in devices.open_devices():
                 fragments.add(device)
             stack.callback(watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves}))
-            tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: essentials.on_fatal(error)))
-            keeper = DeviceKeeper(opener=opener, fragments=fragments, tasks=tasks)
+            tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: node_context.on_fatal(error)))
+            keeper = DeviceMonitor(opener=opener, fragments=fragments, tasks=tasks)
             yield cls(log=log, devices=devices, keeper=keeper, fragments=fragments)
 
 

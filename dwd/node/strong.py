@@ -3,46 +3,57 @@
 from __future__ import annotations
 
 from dwd.base.clock import Rng
-from dwd.failover.gate import Gate
-from dwd.federation.council import Council
-from dwd.federation.ports import Links
-from dwd.geo.rollback.watermarks import Watermarks
-from dwd.geo.sender import Sender
 from dwd.objects.context import Context
-from dwd.strong.assembly import Assembly
-from dwd.strong.carriage import Carriage
-from dwd.strong.keeper import Keeper
-from dwd.strong.memory import Memory
-from dwd.strong.proposer import Proposer
-from dwd.strong.reading import Reading
-from dwd.strong.switch import Switch
-from dwd.strong.unused_votes import UnusedVotes
-from dwd.strong.voter import Voter
-from dwd.strong.writing import Writing
+from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.rollback.watermarks import Watermarks
+from dwd.regions.replication.sender import Sender
+from dwd.regions.strong.payload_transfer import PayloadTransfer
+from dwd.regions.strong.proposer import Proposer
+from dwd.regions.strong.quorum_client import QuorumClient
+from dwd.regions.strong.reader import StrongReader
+from dwd.regions.strong.reconciler import StrongReconciler
+from dwd.regions.strong.switch import Switch
+from dwd.regions.strong.unused_votes import UnusedVotes
+from dwd.regions.strong.vote_recovery import VoteRecovery
+from dwd.regions.strong.voter import Voter
+from dwd.regions.strong.writer import StrongWriter
 
 
 def serve_strong(
-    objects: Context, *, links: Links, council: Council, gate: Gate, sender: Sender, watermarks: Watermarks, rng: Rng
-) -> tuple[Switch, Keeper, Memory]:
+    objects: Context,
+    *,
+    links: Links,
+    paxos: ConfigPaxos,
+    gate: WriteGate,
+    sender: Sender,
+    watermarks: Watermarks,
+    rng: Rng,
+) -> tuple[Switch, StrongReconciler, VoteRecovery]:
     """Begins to answer requests and other regions. Returns what operators call, and the workers."""
     meta = objects.meta
-    assembly = Assembly(meta=meta, links=links, clock=objects.clock)
-    memory = Memory(meta=meta, assembly=assembly, clock=objects.clock)
-    proposer = Proposer(context=objects, assembly=assembly, rng=rng)
-    carriage = Carriage(meta=meta, assembly=assembly, links=links, sender=sender)
-    reading = Reading(meta=meta, assembly=assembly, proposer=proposer, carriage=carriage)
+    quorums = QuorumClient(meta=meta, links=links, clock=objects.clock)
+    memory = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)
+    proposer = Proposer(context=objects, quorums=quorums, rng=rng)
+    payloads = PayloadTransfer(meta=meta, quorums=quorums, links=links, sender=sender)
+    reading = StrongReader(meta=meta, quorums=quorums, proposer=proposer, payloads=payloads)
     switch = Switch(
         context=objects,
-        assembly=assembly,
+        quorums=quorums,
         links=links,
-        council=council,
+        paxos=paxos,
         reading=reading,
         memory=memory,
         watermarks=watermarks,
         follow=gate.follow,
     )
-    Voter(meta=meta, assembly=assembly, memory=memory).serve()
+    Voter(meta=meta, quorums=quorums, memory=memory).serve()
     unused = UnusedVotes(meta, objects.clock)
     objects.regions.strong_reads = reading
-    objects.regions.strong_writes = Writing(meta=meta, proposer=proposer, carriage=carriage, unused=unused)
-    return switch, Keeper(context=objects, proposer=proposer, reading=reading, switch=switch, unused=unused), memory
+    objects.regions.strong_writes = StrongWriter(meta=meta, proposer=proposer, payloads=payloads, unused=unused)
+    return (
+        switch,
+        StrongReconciler(context=objects, proposer=proposer, reading=reading, switch=switch, unused=unused),
+        memory,
+    )

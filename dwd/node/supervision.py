@@ -16,26 +16,26 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.releases import SERIES, THIS, Release
-from dwd.config.faults import refuse
-from dwd.config.sections import LogFormat
-from dwd.config.settings import Settings
-from dwd.config.values import PORT_MAX
+from dwd.features.upgrade.slots.core.activation import ActivationRecord, ordered
+from dwd.features.upgrade.slots.link import ActiveLink
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot, in_use
+from dwd.features.upgrade.slots.rpc.client import supervisor_address
+from dwd.features.upgrade.slots.rpc.servicer import MembersOnly, SupervisorServicer
+from dwd.features.upgrade.slots.supervisor import Supervisor, Timeouts
+from dwd.net.pki import identity as identities
+from dwd.net.pki.identity import Identity
+from dwd.net.rpc.admission import Limits
+from dwd.net.rpc.server import RpcServer
 from dwd.node import standby
+from dwd.node.config.faults import refuse
+from dwd.node.config.settings import Settings
 from dwd.node.examination import clashes, examiner_of
 from dwd.node.paths import Paths, load_peers, paths_of
-from dwd.observability import logs
-from dwd.rpc.admission import Limits
-from dwd.rpc.server import RpcServer
+from dwd.runtime.config.sections import LogFormat
+from dwd.runtime.config.values import PORT_MAX
 from dwd.runtime.notify import WATCHDOG_SHARE, Notifier
+from dwd.runtime.observability import logs
 from dwd.runtime.os_files import OsFiles
-from dwd.security import identity as identities
-from dwd.security.identity import Identity
-from dwd.slots.core.stint import Stint, ordered
-from dwd.slots.link import ActiveLink
-from dwd.slots.rpc.client import supervisor_address
-from dwd.slots.rpc.servicer import MembersOnly, SupervisorServicer
-from dwd.slots.shelf import Shelf, Slot, in_use
-from dwd.slots.supervisor import Patience, Supervisor
 
 LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128)
 RELOAD_SECONDS = 2.0
@@ -52,10 +52,10 @@ def configure_log(settings: Settings) -> None:
 async def supervise(
     settings: Settings,
     config: Path | None,
-    shelf: Shelf,
+    release_dir: ReleaseDirectory,
     *,
     initial: Release | None,
-    patience: Patience,
+    patience: Timeouts,
     notifier: Notifier,
     clock: Clock,
 ) -> None:
@@ -64,12 +64,12 @@ async def supervise(
     if faults := clashes(config):
         raise refuse(config, faults)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
-    link = ActiveLink(paths.slot, shelf)
+    link = ActiveLink(paths.slot, release_dir)
     with link.claimed(), in_use(Path(sys.prefix)):
         supervisor = Supervisor(
-            shelf,
+            release_dir,
             link,
-            link.read() or _first_stint(shelf, link, initial, clock),
+            link.read() or _first_stint(release_dir, link, initial, clock),
             arguments=partial(_daemon_arguments, config),
             patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
             clock=clock,
@@ -77,10 +77,10 @@ async def supervise(
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
-        SupervisorServicer(supervisor, examiner_of(config, shelf, paths, clock)).register(server)
+        SupervisorServicer(supervisor, examiner_of(config, release_dir, paths, clock)).register(server)
         await server.start()
         try:
-            _log.info("supervising", supervisor=str(THIS), address=address, slots=str(shelf.root))
+            _log.info("supervising", supervisor=str(THIS), address=address, slots=str(release_dir.root))
             async with asyncio.TaskGroup() as tasks:
                 upkeep = tasks.create_task(_keep_up(server, paths, identity, notifier, clock))
                 running = tasks.create_task(supervisor.run())
@@ -114,18 +114,20 @@ async def _keep_up(server: RpcServer, paths: Paths, identity: Identity, notifier
         await asyncio.sleep(min(RELOAD_SECONDS, notifier.ping_seconds or RELOAD_SECONDS))
 
 
-def _first_stint(shelf: Shelf, link: ActiveLink, initial: Release | None, clock: Clock) -> Stint:
+def _first_stint(
+    release_dir: ReleaseDirectory, link: ActiveLink, initial: Release | None, clock: Clock
+) -> ActivationRecord:
     """Never guesses among several releases: the newest might be an upgrade that nobody has ordered."""
-    installed = shelf.releases()
+    installed = release_dir.releases()
     if initial is None and len(installed) != 1:
         raise InvalidArgument(
             "slot.none_active",
-            f"no slot is active, and {shelf.root} holds {', '.join(map(str, installed)) or 'none'}",
+            f"no slot is active, and {release_dir.root} holds {', '.join(map(str, installed)) or 'none'}",
             hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
         )
-    stint = ordered(None, str(shelf.slot(initial or installed[0]).release), clock.unix_ms())
-    link.write(stint)
-    return stint
+    activation = ordered(None, str(release_dir.slot(initial or installed[0]).release), clock.unix_ms())
+    link.write(activation)
+    return activation
 
 
 def _daemon_arguments(config: Path | None, slot: Slot) -> list[str]:

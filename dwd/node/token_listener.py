@@ -7,27 +7,27 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dwd.admin.access import METHODS, require_method
-from dwd.admin.tokens import role_of_bearer
+from dwd.api.admin.services import Servicer
+from dwd.api.admin.tokens import role_of_bearer
+from dwd.api.plugins.access import METHODS, require_method
+from dwd.api.rest.authentication import bearer_of, read_authorization, require_in_force
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
+from dwd.base.validation.rates import Rate, Rates
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
+from dwd.net.pki.peers import Peer
+from dwd.net.rpc.admission import CallInterceptor, Limits
+from dwd.net.rpc.server import RpcServer
 from dwd.node.certificate import NodeCertificate
-from dwd.node.essentials import Essentials
+from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
-from dwd.node.servicers import Servicer
-from dwd.rest.authentication import bearer_of, read_authorization, require_in_force
-from dwd.rpc.admission import Door, Limits
-from dwd.rpc.server import RpcServer
-from dwd.security.peers import Peer
-from dwd.validation.rates import Rate, Rates
 
 LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16, connections_max=64)
 
 
 class TokenAdmission:
-    """Implements `Bearers` and `Admission` of `dwd.rpc` by this node's copy of control."""
+    """Implements `Bearers` and `Admission` of `dwd.net.rpc` by this node's copy of control."""
 
     def __init__(self, view: ControlView, freshness: Freshness, clock: Clock, rate: Rate) -> None:
         self._view = view
@@ -54,10 +54,14 @@ class TokenAdmission:
 
 
 def token_server(
-    essentials: Essentials, certificate: NodeCertificate, metadata: Metadata, services: Iterable[Servicer], door: Door
+    node_context: NodeContext,
+    certificate: NodeCertificate,
+    metadata: Metadata,
+    services: Iterable[Servicer],
+    door: CallInterceptor,
 ) -> RpcServer:
     """Makes the server for `[listen] tokens`, not started yet."""
-    settings, clock = essentials.settings, essentials.clock
+    settings, clock = node_context.settings, node_context.clock
     rate = Rate(per_second=settings.rest.requests_per_second, burst=settings.rest.burst)
     admission = TokenAdmission(metadata.client.view, metadata.client.freshness, clock, rate)
     address, credential = str(settings.listen.tokens), certificate.identity.credential

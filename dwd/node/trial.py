@@ -15,32 +15,32 @@ from pathlib import Path
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, StorageFailed
 from dwd.base.ids import ClusterId, GroupId
-from dwd.config.faults import Fault
-from dwd.config.settings import Settings
-from dwd.devices.device_index import INDEX
-from dwd.devices.marker import MARKER, read_marker
-from dwd.devices.volumes.fragment import decode_head
-from dwd.devices.volumes.index import FragmentIndex, IndexDamaged
-from dwd.devices.volumes.recovery import first_sequence, volume_name
-from dwd.journal.segments import HEADER_BYTES
+from dwd.blocks.devices.device_index import INDEX
+from dwd.blocks.devices.marker import MARKER, read_marker
+from dwd.blocks.devices.volumes.fragment import decode_head
+from dwd.blocks.devices.volumes.index import FragmentIndex, IndexDamaged
+from dwd.blocks.devices.volumes.recovery import first_sequence, volume_name
+from dwd.features.upgrade.offline.images import TOO_LARGE, Images, imaging
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
 from dwd.meta.store.databases import folder_of, stored_groups
 from dwd.meta.store.generations import DATABASE, Generations
 from dwd.meta.store.machine import SqliteMachine
+from dwd.net.keys.keyring import decrypt_keyring
+from dwd.net.pki import identity as identities
 from dwd.node import data_marker
+from dwd.node.config.faults import Fault
+from dwd.node.config.settings import Settings
 from dwd.node.offline import migrator_of, stores_of
 from dwd.node.paths import check_owner, paths_of
 from dwd.raft.core.types import EntryKind
 from dwd.raft.log.bounds import SEGMENT_BYTES
-from dwd.raft.log.opening import open_log
+from dwd.raft.log.startup import open_log
 from dwd.raft.ports import Doubt, RecoveredLog
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.runtime.files import Files
-from dwd.security import identity as identities
-from dwd.security.keyring import open_keyring
-from dwd.upgrade.offline.images import TOO_LARGE, Images, imaging
+from dwd.runtime.journal.segments import HEADER_BYTES
 
 ENTRIES_MAX = 10_000
 """Of each group, from where its database stands."""
@@ -52,7 +52,7 @@ _COUNTED = ("groups", "entries", "devices", "fragments")
 
 
 @dataclass(slots=True, kw_only=True)
-class Verdict:
+class TrialResult:
     """`notes` list what was not tried, and problems that would be repaired automatically."""
 
     faults: list[Fault] = field(default_factory=list)
@@ -70,14 +70,14 @@ class Trial:
         self._clock = clock
         self._rng = rng
         self._migrator = migrator_of(settings, files, clock, by="trial")
-        self._verdict = Verdict()
+        self._verdict = TrialResult()
 
-    def run(self) -> Verdict:
+    def run(self) -> TrialResult:
         """Raises Busy while another trial runs, and whatever is wrong with the node's identity."""
         paths, files = self._paths, self._files
         who = identities.load(paths.identity, clock=self._clock)
         with self._trying("node.identity_dir", "the keyring"):
-            open_keyring(who.sealing, files.read(paths.keyring))
+            decrypt_keyring(who.sealing, files.read(paths.keyring))
         version = None
         with self._trying(_DATA):
             if files.exists(paths.data) and check_owner(files, paths, cluster=who.cluster_id, node=who.node_id):

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from dwd.access.acl import Acl
-from dwd.access.actions import Action
-from dwd.access.decide import Decision
-from dwd.access.facts import NOTHING_SAID, Said
-from dwd.access.ownership import Ownership
-from dwd.access.public import PublicAccessBlock
-from dwd.access.wishes import AclWish
+from dwd.objects.access.acl import Acl
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import Decision
+from dwd.objects.access.facts import NOTHING_SAID, Said
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.public import PublicAccessBlock
 from dwd.objects.values import Caller
 
 
@@ -42,7 +42,7 @@ class AccessControl(Protocol):
 
     async def bucket_acl(self, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl: ...
 
-    async def set_bucket_acl(self, caller: Caller, bucket: str, wish: AclWish, *, deadline: float) -> None:
+    async def set_bucket_acl(self, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
         """Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address,
         access.malformed_acl.
         """
@@ -55,7 +55,7 @@ class AccessControl(Protocol):
         ...
 
     async def set_object_acl(
-        self, caller: Caller, bucket: str, key: str, wish: AclWish, *, version: str = "", deadline: float
+        self, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
     ) -> None:
         """Raises as `set_bucket_acl` and `object_acl` do."""
         ...

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.access.decide import BucketRules
-from dwd.access.keeping import KINDS, bucket_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
+from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.stored_format import KINDS, bucket_rules
 from dwd.runtime.turns import in_turns
 
 REMEMBERED_MAX = 1_000

@@ -15,23 +15,23 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound, PermissionDenied, Unavailable, VersionRefused
 from dwd.meta.core.control import rows
 from dwd.meta.core.control.rows import BucketRow
+from dwd.net.keys.data_keys import (
+    BUCKET_PURPOSE,
+    NAMED_PURPOSE,
+    KeyEnvelope,
+    OpenedKeys,
+    Scheme,
+    WrappingKey,
+    decode_key_envelope,
+    encode_key_envelope,
+    new_key,
+    stream_cipher,
+)
+from dwd.net.keys.keyring import KEY_BYTES, Keyring
 from dwd.objects.core.packing import SEALED, PackedBlock, Packer, is_packed_type
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
-from dwd.security.data_keys import (
-    BUCKET_PURPOSE,
-    NAMED_PURPOSE,
-    OpenedKeys,
-    Scheme,
-    Sealing,
-    WrappingKey,
-    decode_sealing,
-    encode_sealing,
-    new_key,
-    stream_cipher,
-)
-from dwd.security.keyring import KEY_BYTES, Keyring
 
 CIPHERS_MAX = 64
 """Parts of one object whose keys a reader remembers."""
@@ -126,7 +126,7 @@ def object_encryption(sealing: bytes) -> Encryption:
     """What an object's row says of it. Raises VersionRefused, Corrupt."""
     if not sealing:
         return NOT_ENCRYPTED
-    found = decode_sealing(sealing)
+    found = decode_key_envelope(sealing)
     return Encryption(mode=_MODES[found.scheme], named_key=found.name)
 
 
@@ -196,7 +196,7 @@ class Protection:
         if data_key:
             wrapping = self.wrapping or self.keys.bucket(self.row)
             box = wrapping.wrap(data_key, owner_of(self.row.name, self.key))
-        return encode_sealing(Sealing(scheme=self.scheme, inline_packing=packing, name=self.name, box=box))
+        return encode_key_envelope(KeyEnvelope(scheme=self.scheme, inline_packing=packing, name=self.name, box=box))
 
 
 def protect(
@@ -246,7 +246,7 @@ class Unsealer:
         objects.customer_key_wrong; Corrupt; as ObjectKeys does.
         """
         self._keys, self._row, self._key = keys, row, key
-        self._sealing = decode_sealing(sealing)
+        self._sealing = decode_key_envelope(sealing)
         self._ciphers: dict[bytes, AESGCM] = {}
         self._data_key = b""
         scheme, box = self._sealing.scheme, self._sealing.box
@@ -289,9 +289,9 @@ class Unsealer:
     def sealing_for(self, key: str) -> bytes:
         """The same, for a copy of the object in its bucket that shares its blocks."""
         if not self._data_key:
-            return encode_sealing(self._sealing)
+            return encode_key_envelope(self._sealing)
         box = self._wrapping(b"").wrap(self._data_key, owner_of(self._row.name, key))
-        return encode_sealing(replace(self._sealing, box=box))
+        return encode_key_envelope(replace(self._sealing, box=box))
 
     def _wrapping(self, customer: bytes) -> WrappingKey:
         if self._sealing.scheme is Scheme.CUSTOMER:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.access.actions import Action
 from dwd.meta.core.shard.queries import GetObjectParts, ObjectAnswer
+from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import check_customer_key
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import look

@@ -1,25 +1,26 @@
 """Authorises requests. This is the only place where the object API allows or denies one.
 
 The bucket's owner and administrators are allowed at once if the bucket has no policy and no objects of other owners.
-Otherwise `dwd.access` decides from the bucket's documents. The rights of cluster operators are in `dwd.admin.access`.
+Otherwise `dwd.objects.access` decides from the bucket's documents. The rights of cluster operators are in
+`dwd.api.plugins.access`.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.actions import Action
-from dwd.access.decide import BucketRules, Decision, Reason, Request, decide
-from dwd.access.facts import NOTHING_SAID, Said, context_of, existing_tags_said
-from dwd.access.keeping import OWNERSHIP, POLICY, decode_object
-from dwd.access.ownership import Ownership
-from dwd.access.prefixes import allows_all
-from dwd.access.principals import Principal
 from dwd.base.errors import PermissionDenied
-from dwd.base.passing import passing
+from dwd.base.fast_dataclass import fast_dataclass
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import BucketRules, Decision, Reason, Request, decide
+from dwd.objects.access.facts import NOTHING_SAID, Said, context_of, existing_tags_said
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.prefixes import allows_all
+from dwd.objects.access.principals import Principal
+from dwd.objects.access.stored_format import OWNERSHIP, POLICY, decode_object
 from dwd.objects.context import Context, bucket_row, require_member, require_object
 from dwd.objects.core.headers import decode_headers, initiator_of
 from dwd.objects.values import Caller, ObjectHeaders
@@ -39,8 +40,8 @@ OF_VERSIONS = {
 """What an action is called when the request names a version."""
 
 
-@passing
-class Visit:
+@fast_dataclass
+class BucketAccess:
     """A caller's access to a bucket. If `rules` is None, all is allowed and the bucket's owner owns every object."""
 
     row: BucketRow
@@ -80,7 +81,7 @@ class Visit:
         return require_object(answer, self.row.name, key, version)
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
-        """See `dwd.access.prefixes.allows_all`."""
+        """See `dwd.objects.access.prefixes.allows_all`."""
         principal = Principal(user=self.caller.user, admin=self.caller.admin)
         context = context_of(self.caller.facts, principal, self.row.owner, NOTHING_SAID)
         request = Request(action=action, principal=principal, context=context, bucket=self.row.name, key=prefix)
@@ -144,7 +145,9 @@ class Visit:
             raise PermissionDenied("objects.access_denied", f"{action.label}: {decision}")
 
 
-async def visit(context: Context, caller: Caller, bucket: str, *, source: bool = False, deadline: float) -> Visit:
+async def visit(
+    context: Context, caller: Caller, bucket: str, *, source: bool = False, deadline: float
+) -> BucketAccess:
     """`source`: of a copy. Raises NotFound objects.no_such_bucket; PermissionDenied where the caller expects another
     owner of the bucket; Unavailable meta.control_stale, geo.region_removed.
     """
@@ -153,13 +156,13 @@ async def visit(context: Context, caller: Caller, bucket: str, *, source: bool =
     if expectation in caller.facts.headers:
         require_expected_owner(caller, row, expectation)
     if caller.admin and not caller.user:
-        return Visit(row=row, caller=caller, rules=None)
+        return BucketAccess(row=row, caller=caller, rules=None)
     require_member(context)
     if caller.admin or row.owner == caller.user:
         documents = context.rules.documents(bucket)
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):
-            return Visit(row=row, caller=caller, rules=None)
-    return Visit(row=row, caller=caller, rules=await context.rules.of(row))
+            return BucketAccess(row=row, caller=caller, rules=None)
+    return BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
 
 
 def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:
@@ -171,7 +174,7 @@ def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTE
 async def bucket_for(
     context: Context, caller: Caller, action: Action, bucket: str, key: str | None = None, *, deadline: float
 ) -> BucketRow:
-    """The bucket's row, if the caller may do that there. Raises as `visit` and `Visit.require` do."""
+    """The bucket's row, if the caller may do that there. Raises as `visit` and `BucketAccess.require` do."""
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(action, key)
     return at.row

@@ -6,10 +6,16 @@ the others as soon as they hear of it.
 
 from __future__ import annotations
 
-from dwd.access.acl import Canned, canned_acl, is_public
-from dwd.access.actions import Action
-from dwd.access.document import read_policy
-from dwd.access.keeping import (
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.objects.access.acl import Canned, canned_acl, is_public
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.malformed import PolicyRule, malformed
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.policy import Policy
+from dwd.objects.access.public import PublicAccessBlock, is_public_policy
+from dwd.objects.access.stored_format import (
     ACL,
     BLOCK,
     OWNERSHIP,
@@ -20,12 +26,6 @@ from dwd.access.keeping import (
     stored_block,
     stored_ownership,
 )
-from dwd.access.malformed import PolicyRule, malformed
-from dwd.access.ownership import Ownership
-from dwd.access.policy import Policy
-from dwd.access.public import PublicAccessBlock, is_public_policy
-from dwd.access.wishes import AclWish
-from dwd.base.errors import InvalidArgument, NotFound
 from dwd.objects.access_port import OwnedAcl
 from dwd.objects.authorisation import require_expected_owner, visit
 from dwd.objects.context import Context, bucket_row
@@ -74,7 +74,7 @@ async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float)
     return OwnedAcl(owner=rules.owner, acl=rules.acl)
 
 
-async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclWish, *, deadline: float) -> None:
+async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
     found = await visit(context, caller, bucket, deadline=deadline)
     found.require(Action.PUT_BUCKET_ACL)
     owner = found.row.owner

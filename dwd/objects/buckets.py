@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.actions import Action
-from dwd.access.ownership import Ownership
-from dwd.access.wishes import AclWish
 from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
-from dwd.base.pacts import not_offered
 from dwd.base.policy import AUTO, Policy
-from dwd.doors.current import changed
+from dwd.base.strong_buckets import not_offered
+from dwd.blocks.placement.goals import GOAL
+from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import AtRest, BucketRow
+from dwd.net.middleware.current import changed
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.ownership import Ownership
 from dwd.objects.at_rest import at_rest_of, encryption_of
 from dwd.objects.authorisation import bucket_for, require_expected_owner
 from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket, require_member
@@ -30,8 +32,6 @@ from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.new_buckets import access_documents
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
-from dwd.placement.goals import GOAL
-from dwd.placement.settings import DEFAULT_PROFILE
 
 PAGE = 1_000
 
@@ -45,7 +45,7 @@ async def create_bucket(
     compression: int | None = None,
     encryption: Encryption | None = None,
     ownership: Ownership | None = None,
-    acl: AclWish | None = None,
+    acl: AclSpec | None = None,
     deadline: float,
 ) -> BucketInfo:
     """Raises AlreadyExists objects.bucket_owned_by_you / objects.bucket_exists, InvalidArgument (name, profile, too few

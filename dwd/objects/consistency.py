@@ -11,16 +11,16 @@ from __future__ import annotations
 from typing import TypeVar
 
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
-from dwd.base.pacts import Pact, PactState, changing
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency
+from dwd.base.strong_buckets import Pact, PactState, changing
 from dwd.base.versions import CURRENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.query import Query
-from dwd.objects.authorisation import Visit
-from dwd.objects.borrowed import lent, loan_for, open_seeding, read_through
+from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
+from dwd.objects.read_through import find_remote, open_seeding, read_through, remote_answer
 from dwd.objects.regions_port import Majority, OtherRegions, plugged
 from dwd.objects.values import Caller
 
@@ -29,11 +29,11 @@ HEADER = "x-dwd-consistency"
 _REGIONAL = (Consistency.LOCAL, Consistency.EVENTUAL)
 
 
-async def look(context: Context, at: Visit, key: str, version: int, query: Query[A], *, deadline: float) -> A:
+async def look(context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float) -> A:
     """Answers a query about a version at the request's level. Raises as `require_served` and `Majority` do."""
     meta, restores = context.meta, context.restores.running()
     if restores and (loan := await restores.find(at.row, key, version, deadline=deadline)):
-        return await lent(loan, at.row, key, version, query)
+        return await remote_answer(loan, at.row, key, version, query)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
@@ -168,7 +168,7 @@ async def _bring(
     deadline: float,
 ) -> None:
     """Returns once this region has what it would have borrowed."""
-    loan = await loan_for(context, federation, settings, row, key, version, writing=True, deadline=deadline)
+    loan = await find_remote(context, federation, settings, row, key, version, writing=True, deadline=deadline)
     if loan is not None:
         if settings.is_filtered(federation.own):
             raise elsewhere(federation, settings, row.name)

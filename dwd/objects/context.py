@@ -15,12 +15,15 @@ from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
 from dwd.base.versions import Lock
 from dwd.base.work import Item, collect
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.policies import class_policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.once import Once
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.archive_commands import RestoreVersion
 from dwd.meta.core.shard.commands import (
     CompleteUpload,
     CopyInsideShard,
@@ -30,27 +33,24 @@ from dwd.meta.core.shard.commands import (
     StageBlocks,
 )
 from dwd.meta.core.shard.queries import ObjectAnswer
-from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
-from dwd.objects.bundler import Bundler
+from dwd.objects.class_retention import retained, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.headers import DEFAULT, decode_headers, decode_more
-from dwd.objects.core.locking import decode_rule, lock_of
+from dwd.objects.core.object_lock import decode_rule, lock_of
 from dwd.objects.core.version_names import version_name
-from dwd.objects.judges import Judges
-from dwd.objects.keeping import keeping_of, retained
+from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.origins import origin_for
+from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.region_gate import RegionGate
-from dwd.objects.regions_port import Change, RegionsSocket, plugged
+from dwd.objects.regions_port import Change, RegionPorts, plugged
 from dwd.objects.restores_port import RestoresSocket
-from dwd.objects.rooms import Rooms
 from dwd.objects.screen_port import Screen
+from dwd.objects.validator_cache import ValidatorCache
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
-from dwd.placement.goals import policy_of
-from dwd.placement.policies import class_policy
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
 
@@ -77,15 +77,15 @@ class Context:
     hashing: Executor
     tasks: Tasks
     inline_bytes_max: int
-    rooms: Rooms
+    budgets: MemoryBudgets
     rules: Rules
     quotas: Quotas
-    bundler: Bundler | None = None
+    batcher: PutBatcher | None = None
     """Without one, no objects share a block."""
     screen: Screen | None = None
     """Without one, classification refuses no write. What dwd writes for itself goes without."""
-    judges: Judges = field(default_factory=Judges)
-    regions: RegionsSocket = field(default_factory=RegionsSocket)
+    validators: ValidatorCache = field(default_factory=ValidatorCache)
+    regions: RegionPorts = field(default_factory=RegionPorts)
     restores: RestoresSocket = field(default_factory=RestoresSocket)
 
     @property
@@ -196,7 +196,7 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
     rule = decode_rule(row.object_lock)
     if rule is None and headers.lock is not None:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
-    now, keeping = context.clock.unix_ms(), keeping_of(context.meta.view, row)
+    now, keeping = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = lock_of(rule, headers.lock, now)
     return retained(lock, keeping.kept_until(keeping.of(key, headers.tags), now)) if keeping.retentions else lock
 

@@ -5,23 +5,23 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import replace
 
-from dwd.access.actions import Action
-from dwd.access.wishes import AclWish
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import visit
-from dwd.objects.checksumming import require_storable, with_checksum
+from dwd.objects.checksum_support import require_storable, with_checksum
 from dwd.objects.consistency import begin_write, end_write
+from dwd.objects.content_checks import require_same_rules, validate_copy
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.names import NEW_KEY
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.core.version_names import version_name
 from dwd.objects.encryption import Encryption, EncryptionMode
-from dwd.objects.judging import judge_copy, require_same_rules
 from dwd.objects.multipart import put_part
 from dwd.objects.new_objects import admit
 from dwd.objects.ports import ObjectReader
@@ -76,7 +76,7 @@ async def copy(
     checksum: ChecksumKind | None = None,
     precondition: Precondition = NO_CONDITION,
     encryption: Encryption | None = None,
-    acl: AclWish | None = None,
+    acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
     """Raises NotFound objects.no_such_key, Conflict objects.precondition_failed, InvalidArgument objects.too_large
@@ -101,7 +101,7 @@ async def copy(
     at = await visit(context, caller, bucket, deadline=deadline)
     row, kept = at.row, headers(reader.info.headers)
     at.require(Action.PUT_OBJECT, key)
-    looked_at = await judge_copy(context, row, key, kept, reader.info.size, deadline=deadline)
+    looked_at = await validate_copy(context, row, key, kept, reader.info.size, deadline=deadline)
     require_storable(context, checksum)
     kind, reusable = _checksum_plan(reader.info.checksum, checksum)
     # Where nothing else changes, it is to be encrypted anew.

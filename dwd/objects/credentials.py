@@ -9,11 +9,11 @@ from dwd.meta.core.control.queries import AccessKeyAnswer
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
+from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
+from dwd.net.keys.keyring import Keyring
 from dwd.objects.authentication import Credential
 from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
-from dwd.security.access_keys import PURPOSE, open_secret
-from dwd.security.keyring import Keyring
 
 OPENED_MAX = 10_000
 
@@ -58,7 +58,7 @@ class ControlCredentials:
             self._opened.pop(access_key, None)
             return self._guests.get(access_key)
         caller = Caller(user=user.name, access_key=access_key, admin=user.admin)
-        credential = Credential(caller=caller, secret=open_secret(self._keyring, access_key, key.sealed_secret))
+        credential = Credential(caller=caller, secret=decrypt_secret(self._keyring, access_key, key.sealed_secret))
         if len(self._opened) >= OPENED_MAX:
             self._opened.clear()
         self._opened[access_key] = _Opened(answer=answer, credential=credential)

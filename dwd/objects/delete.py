@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from dwd.access.actions import Action
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.versions import CURRENT, Versioning
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import bucket_for, visit
 from dwd.objects.consistency import begin_write, end_write, settle
 from dwd.objects.context import Context, object_info, propose
 from dwd.objects.core.version_names import NULL, version_name
+from dwd.objects.idempotency import first_receipt, once_for
 from dwd.objects.put import shard_precondition
-from dwd.objects.repeats import first_receipt, once_for
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting
 from dwd.objects.versions import delete_version, wanted_version
 

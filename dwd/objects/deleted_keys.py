@@ -1,6 +1,6 @@
 """Keeps the keys of deleted buckets as secrets of records, so that a rotation of the keyring covers them.
 
-`dwd.dr.backup.deleted_buckets` decides for how long.
+`dwd.features.backup.capture.deleted_buckets` decides for how long.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from dwd.base.ids import Stamp
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.records import Records, numbered
+from dwd.net.keys.data_keys import BUCKET_PURPOSE
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.rewrap import RECORD_PURPOSE
 from dwd.objects.at_rest import keyring_behind
-from dwd.security.data_keys import BUCKET_PURPOSE
-from dwd.security.keyring import Keyring
-from dwd.security.rewrapping import RECORD_PURPOSE
 
 KIND = "backup.deleted_key"
 

@@ -4,29 +4,29 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from dwd.access.actions import Action
-from dwd.base.audit.acts import TEXT_BYTES_MAX
-from dwd.base.classification import CLASSIFICATION
-from dwd.base.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.formats.audit.events import TEXT_BYTES_MAX
+from dwd.base.formats.classification import CLASSIFICATION
+from dwd.base.formats.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, with_legacy_names
-from dwd.base.pacts import not_offered
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
+from dwd.base.strong_buckets import not_offered
 from dwd.base.versions import Versioning
-from dwd.doors.current import changed, is_serving
+from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
-from dwd.meta.core.since import TOO_EARLY
+from dwd.net.middleware.current import changed, is_serving
+from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.context import Context, upgrade_under_way
 from dwd.objects.core.encryption_options import (
     ENCRYPTION_OPTIONS,
 )
-from dwd.objects.strong_settings import hindrance
+from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION}
@@ -96,7 +96,7 @@ async def keep_document(
         _require_told_by_feed(document)
         document = with_legacy_names(document)
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
-    if federation and pact and (what := hindrance(federation.charter, pact, {kind: document})):
+    if federation and pact and (what := incompatible_setting(federation.charter, pact, {kind: document})):
         raise not_offered(bucket, what)
     before, looks = replaces, replaces is None and is_serving()
     while True:  # until the deadline; the record must name the document that this change has really replaced

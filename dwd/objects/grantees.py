@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from dwd.access.acl import Acl, Group, is_public
-from dwd.access.decide import BucketRules
-from dwd.access.ownership import Ownership
-from dwd.access.wishes import AclWish
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.meta.core.control.queries import GetUser
+from dwd.objects.access.acl import Acl, Group, is_public
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.ownership import Ownership
 from dwd.objects.context import Context
 
 
-async def list_wanted(context: Context, rules: BucketRules, wish: AclWish, owner: str, *, deadline: float) -> Acl:
+async def list_wanted(context: Context, rules: BucketRules, wish: AclSpec, owner: str, *, deadline: float) -> Acl:
     """The list of a bucket or object of `owner`. Raises InvalidArgument objects.acl_not_supported,
     objects.no_such_grantee, objects.no_such_address, access.malformed_acl; PermissionDenied objects.public_blocked.
     """

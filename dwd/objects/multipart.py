@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.actions import Action
-from dwd.access.wishes import AclWish
 from dwd.base import upload_ids
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import stamp_ms
@@ -17,11 +15,15 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.meta.core.shard.upload_queries import FindCompleted, GetUpload, ListParts
+from dwd.net.keys.data_keys import new_stream_salt
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import Unsealer, check_customer_key, object_encryption, packing_level, protect
 from dwd.objects.authorisation import bucket_for, visit
-from dwd.objects.checksumming import require_storable, storable, with_checksum, without_unstorable
+from dwd.objects.checksum_support import require_storable, storable, with_checksum, without_unstorable
 from dwd.objects.completion import complete
 from dwd.objects.consistency import begin_write, end_write, require_served
+from dwd.objects.content_checks import require_same_rules, validate_upload, validator_for
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text, parse_checksum, parse_wanted, wanted_text
 from dwd.objects.core.etags import composite_etag
@@ -29,12 +31,10 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY
 from dwd.objects.core.version_names import version_name
 from dwd.objects.encryption import Encryption
-from dwd.objects.judging import judge_for, judge_upload, require_same_rules
 from dwd.objects.listing import upload_info
 from dwd.objects.new_objects import admit
 from dwd.objects.put import kept_headers, shard_precondition
 from dwd.objects.regions_port import Majority, plugged
-from dwd.objects.screening import is_screened, screen_edges, screen_neighbours, screened_part
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -51,8 +51,8 @@ from dwd.objects.values import (
     Precondition,
     UploadInfo,
 )
+from dwd.objects.write_screen import is_screened, screen_edges, screen_neighbours, screened_part
 from dwd.runtime.turns import in_turns
-from dwd.security.data_keys import new_stream_salt
 
 PARTS_PER_LOOK = 1_000
 
@@ -67,7 +67,7 @@ async def create_upload(
     checksum_kind: ChecksumKind | None,
     checksum_composite: bool = True,
     encryption: Encryption | None = None,
-    acl: AclWish | None = None,
+    acl: AclSpec | None = None,
     deadline: float,
 ) -> UploadInfo:
     """Begin an upload; what is never completed is collected after the abandonment time. Raises InvalidArgument for a
@@ -77,7 +77,7 @@ async def create_upload(
     at = await visit(context, caller, bucket, deadline=deadline)
     row, headers = at.row, await admit(context, at, key, headers, acl, encryption, deadline=deadline)
     require_served(context, caller, row)
-    judge = await judge_for(context, row, deadline=deadline)
+    judge = await validator_for(context, row, deadline=deadline)
     if judge is not None:
         judge.admit_upload(key, headers, encryption)
     is_screened(context, bucket, key, headers)
@@ -262,9 +262,9 @@ async def _check_content(
     context: Context, row: BucketRow, upload: UploadRow, parts: list[PartRow], customer_key: bytes, *, deadline: float
 ) -> None:
     """Applies the bucket's rules and screening to the object that the parts would make."""
-    if (judge := await judge_for(context, row, deadline=deadline)) is not None:
+    if (judge := await validator_for(context, row, deadline=deadline)) is not None:
         size = sum(part.size for part in parts)
-        await judge_upload(context, judge, row, upload, size, parts[0].number, deadline=deadline)
+        await validate_upload(context, judge, row, upload, size, parts[0].number, deadline=deadline)
     await screen_edges(context, row, upload, parts, customer_key, deadline=deadline)
 
 

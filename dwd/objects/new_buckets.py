@@ -7,20 +7,20 @@ in fewer, not more.
 
 from __future__ import annotations
 
-from dwd.access.acl import Canned, canned_acl, is_public
-from dwd.access.decide import BucketRules
-from dwd.access.keeping import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
-from dwd.access.ownership import Ownership
-from dwd.access.public import ALL_BLOCKED, NOTHING_BLOCKED
-from dwd.access.wishes import AclWish
 from dwd.base.errors import InvalidArgument
+from dwd.objects.access.acl import Canned, canned_acl, is_public
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
+from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.context import Context
 from dwd.objects.grantees import list_wanted
 from dwd.objects.settings import CLASSIC_BUCKETS
 
 
 async def access_documents(
-    context: Context, owner: str, ownership: Ownership | None, wish: AclWish | None, *, deadline: float
+    context: Context, owner: str, ownership: Ownership | None, wish: AclSpec | None, *, deadline: float
 ) -> dict[str, bytes]:
     """By kind. Raises InvalidArgument objects.acl_in_the_way, objects.acl_blocked, and as `list_wanted` does."""
     classic = CLASSIC_BUCKETS.of(context.meta.view.topology())

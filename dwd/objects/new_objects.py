@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.acl import Canned, Grant, Permission, canned_acl
-from dwd.access.actions import Action
-from dwd.access.decide import BucketRules, ObjectRules
-from dwd.access.keeping import decode_object, encode_object
-from dwd.access.ownership import Ownership
-from dwd.access.wishes import AclWish
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import LockMode
 from dwd.meta.core.control.rows import BucketRow
+from dwd.objects.access.acl import Canned, Grant, Permission, canned_acl
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import BucketRules, ObjectRules
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.stored_format import decode_object, encode_object
 from dwd.objects.at_rest import bucket_encryption
-from dwd.objects.authorisation import Visit
+from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
 from dwd.objects.core.encryption_options import (
     ENCRYPTION_OPTIONS,
@@ -34,10 +34,10 @@ from dwd.objects.values import Caller, ObjectHeaders
 
 async def admit(
     context: Context,
-    at: Visit,
+    at: BucketAccess,
     key: str,
     headers: ObjectHeaders,
-    wish: AclWish | None,
+    wish: AclSpec | None,
     encryption: Encryption | None,
     *,
     deadline: float,
@@ -78,7 +78,7 @@ def _admit_encryption(context: Context, row: BucketRow, chosen: Encryption, aske
 
 
 async def _owned(
-    context: Context, at: Visit, headers: ObjectHeaders, wish: AclWish | None, *, deadline: float
+    context: Context, at: BucketAccess, headers: ObjectHeaders, wish: AclSpec | None, *, deadline: float
 ) -> ObjectHeaders:
     rules = at.rules or await context.rules.of(at.row)
     if rules.ownership is Ownership.ENFORCED and (wish is None or _changes_nothing(wish, at.caller, rules.owner)):
@@ -90,20 +90,20 @@ async def _owned(
     return replace(headers, access=access_of(ObjectRules(owner=owner, acl=acl), rules.owner))
 
 
-def _owner(caller: Caller, rules: BucketRules, wish: AclWish | None) -> str:
+def _owner(caller: Caller, rules: BucketRules, wish: AclSpec | None) -> str:
     """What nobody in particular writes belongs to the bucket's owner: somebody must be able to use it."""
     given = rules.ownership is Ownership.PREFERRED and wish is not None and gives_it_away(wish, rules.owner)
     return rules.owner if given or not caller.user else caller.user
 
 
-def _changes_nothing(wish: AclWish, caller: Caller, bucket_owner: str) -> bool:
+def _changes_nothing(wish: AclSpec, caller: Caller, bucket_owner: str) -> bool:
     """Whether a list says what is so in every bucket without lists. AWS refuses `private` there, and with it clients
     that always send it, like rclone 1.60; from the bucket's owner it means no more than what holds.
     """
     return gives_it_away(wish, bucket_owner) or (wish.canned is Canned.PRIVATE and caller.user == bucket_owner)
 
 
-def gives_it_away(wish: AclWish, bucket_owner: str) -> bool:
+def gives_it_away(wish: AclSpec, bucket_owner: str) -> bool:
     """Whether a list does no more than give the bucket's owner full control."""
     if wish.canned is not None:
         return wish.canned is Canned.BUCKET_OWNER_FULL_CONTROL

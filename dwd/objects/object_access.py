@@ -8,17 +8,17 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.actions import Action
-from dwd.access.decide import Decision, ObjectRules
-from dwd.access.facts import NOTHING_SAID, Said
-from dwd.access.keeping import decode_object
-from dwd.access.ownership import Ownership
-from dwd.access.wishes import AclWish
 from dwd.base.errors import Conflict
-from dwd.doors.current import changed
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.net.middleware.current import changed
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import Decision, ObjectRules
+from dwd.objects.access.facts import NOTHING_SAID, Said
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.stored_format import decode_object
 from dwd.objects.access_port import OwnedAcl
-from dwd.objects.authorisation import Visit, visit
+from dwd.objects.authorisation import BucketAccess, visit
 from dwd.objects.consistency import look
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
@@ -42,7 +42,7 @@ async def acl(
 
 
 async def set_acl(
-    context: Context, caller: Caller, bucket: str, key: str, wish: AclWish, *, version: str = "", deadline: float
+    context: Context, caller: Caller, bucket: str, key: str, wish: AclSpec, *, version: str = "", deadline: float
 ) -> None:
     at = await visit(context, caller, bucket, deadline=deadline)
     query = HeadObject(bucket=bucket, key=key, version=wanted_version(at.row, version))
@@ -80,7 +80,7 @@ async def explain(
 ) -> Decision:
     """What would be decided, of an object by what is there now."""
     row = await bucket_row(context, bucket, deadline=deadline)
-    at = Visit(row=row, caller=caller, rules=await context.rules.of(row))
+    at = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
     if not action.on_objects:
         return at.decide(action, None, said=said)
     query = HeadObject(bucket=bucket, key=key, version=wanted_version(row, ""))

@@ -1,4 +1,6 @@
-"""A region that runs on old disks serves no objects until it has caught up. `dwd.geo.rollback` finds that out."""
+"""A region that runs on old disks serves no objects until it has caught up. `dwd.regions.replication.rollback` finds
+that out.
+"""
 
 from __future__ import annotations
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.notifications import KIND, OUTBOX_VERSION, RequestOrigin
-from dwd.doors.current import changing
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
+from dwd.net.middleware.current import changing
 
 ANONYMOUS = "Anonymous"
 REQUEST_ID_CHARACTERS_MAX = 128

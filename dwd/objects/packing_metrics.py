@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 
 _PLAIN = metrics.counter(
     "dwd.objects.packed.plain", "Bytes of objects that were compressed or encrypted", "By", needed_by=Audience.PLANNERS

@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable
 from typing import Protocol
 
-from dwd.access.actions import Action
-from dwd.access.facts import NOTHING_SAID, Said
-from dwd.access.ownership import Ownership
-from dwd.access.wishes import AclWish
 from dwd.base.policy import Policy
 from dwd.base.replication import Rule
 from dwd.base.versions import Lock, Versioning
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.access.actions import Action
+from dwd.objects.access.facts import NOTHING_SAID, Said
+from dwd.objects.access.ownership import Ownership
 from dwd.objects.access_port import AccessControl
 from dwd.objects.core.encryption_options import (
     EncryptionOptions,
 )
-from dwd.objects.core.lifecycle_judge import Due
+from dwd.objects.core.lifecycle_actions import Due
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption
 from dwd.objects.upload_port import Body, Uploads
@@ -99,7 +99,7 @@ class Objects(Uploads, Protocol):
         compression: int | None = None,
         encryption: Encryption | None = None,
         ownership: Ownership | None = None,
-        acl: AclWish | None = None,
+        acl: AclSpec | None = None,
         deadline: float,
     ) -> BucketInfo:
         """`compression`, `encryption` None: the cluster's default.
@@ -188,7 +188,7 @@ class Objects(Uploads, Protocol):
         precondition: Precondition = NO_CONDITION,
         encryption: Encryption | None = None,
         idempotency_key: str = "",
-        acl: AclWish | None = None,
+        acl: AclSpec | None = None,
         deadline: float,
     ) -> ObjectInfo:
         """`encryption` None: as the bucket says. `idempotency_key`: where the same user sent the same request with it
@@ -340,7 +340,7 @@ class Objects(Uploads, Protocol):
         checksum: ChecksumKind | None = None,
         precondition: Precondition = NO_CONDITION,
         encryption: Encryption | None = None,
-        acl: AclWish | None = None,
+        acl: AclSpec | None = None,
         deadline: float,
     ) -> ObjectInfo:
         """`headers` makes the copy's out of the source's; `encryption` as in `put`. Raises Conflict

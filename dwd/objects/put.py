@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from dwd.access.wishes import AclWish
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
+from dwd.objects.access.acl_spec import AclSpec
 from dwd.objects.at_rest import Protection, protect
 from dwd.objects.authorisation import visit
-from dwd.objects.checksumming import storable
+from dwd.objects.checksum_support import storable
 from dwd.objects.consistency import begin_write, end_write
+from dwd.objects.content_checks import validated
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
 from dwd.objects.core.headers import encode_headers, needs_version
@@ -18,9 +19,8 @@ from dwd.objects.core.names import NEW_KEY
 from dwd.objects.core.version_names import version_name
 from dwd.objects.documents import require_known
 from dwd.objects.encryption import Encryption
-from dwd.objects.judging import judged
+from dwd.objects.idempotency import first_receipt, once_for
 from dwd.objects.new_objects import admit
-from dwd.objects.repeats import first_receipt, once_for
 from dwd.objects.upload import Stored, Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import NO_CONDITION, Caller, Checksum, ObjectHeaders, ObjectInfo, Precondition
@@ -39,17 +39,17 @@ async def put(
     precondition: Precondition = NO_CONDITION,
     encryption: Encryption | None = None,
     idempotency_key: str = "",
-    acl: AclWish | None = None,
+    acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
     """Raises InvalidArgument for a key S3 does not allow, and as the port says."""
     row, headers = await _admitted(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
-    body = await judged(context, row, key, headers, body, deadline=deadline)
+    body = await validated(context, row, key, headers, body, deadline=deadline)
     encoded = kept_headers(context, headers)
     protection = protect(context.keys, row, key, encryption, headers)
     target = Target(row, key, headers.storage_class)
-    upload = Upload(context, target, protection.packer, bundler=context.bundler, deadline=deadline)
+    upload = Upload(context, target, protection.packer, batcher=context.batcher, deadline=deadline)
     stored = await upload.run(body)
     checksum, (inline, sealing) = storable(context, body.checksum()), protection.seal(stored.inline)
 
@@ -105,7 +105,7 @@ async def _admitted(
     bucket: str,
     key: str,
     headers: ObjectHeaders,
-    acl: AclWish | None,
+    acl: AclSpec | None,
     encryption: Encryption | None,
     *,
     deadline: float,

@@ -72,13 +72,13 @@ class Quotas:
         self._map_epoch = 0
         """What is known is known by shard, and so only under one map."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
-        """Is `dwd.geo.census.Census.abroad`, which is built after this."""
+        """Is `dwd.regions.replication.remote_usage.RemoteUsage.abroad`, which is built after this."""
 
     async def room_for(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
     ) -> Room | None:
         """Returns what the bucket may grow to in the shard of the key; None where no quota holds."""
-        view, rooms = self._meta.view, list[Room]()
+        view, budgets = self._meta.view, list[Room]()
         federal = not replica and view.federation() is not None
         with_conflicts = federal and not resolving
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
@@ -90,10 +90,10 @@ class Quotas:
             if with_conflicts and known.conflict_bytes:
                 known = replace(known, bytes=known.bytes + known.conflict_bytes)
             here = (view.group_of(row.name, key), row.name)
-            rooms += (_left(own, known, *here), _left(shared, _with_abroad(known), *here))
-        if not rooms:
+            budgets += (_left(own, known, *here), _left(shared, _with_abroad(known), *here))
+        if not budgets:
             return None
-        return Room(bytes=min(one.bytes for one in rooms), objects=min(one.objects for one in rooms))
+        return Room(bytes=min(one.bytes for one in budgets), objects=min(one.objects for one in budgets))
 
     def explain(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
         """Names conflict records in a quota's refusal, since no listing shows them. S3 clients see only the message."""

@@ -1,10 +1,11 @@
 """Open and read: one linearizable look at the metadata, then verified bytes with one block fetched ahead.
 
 Invariants: a reader holds at most two spans, each at most a block, and all readers of a node share one room for what
-they hold (`dwd.objects.rooms`): the more there are, the narrower the span of each, and a reader that finds no room soon
-goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow clients
-can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is tried
-again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be down.
+they hold (`dwd.objects.memory_budgets`): the more there are, the narrower the span of each, and a reader that finds no
+room soon goes on in narrow spans, one at a time. Each step has a deadline of its own, the whole has none, so that slow
+clients can read large objects; within a step what may pass by itself (a node that fails over, a device that is busy) is
+tried again: half an answer cannot be taken back. Only the first block fails at once when its nodes are known to be
+down.
 A block that cannot be read is looked up anew: repair and changes of profile move blocks while they are read. A read
 that waits for a device that hangs lends its room to others.
 """
@@ -18,26 +19,26 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 
-from dwd.access.actions import Action
 from dwd.base.blocks import Owner
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
-from dwd.blocks.depots import AWAY
 from dwd.blocks.members import read_member
-from dwd.blocks.reading import KNOWN_DOWN
+from dwd.blocks.reader import KNOWN_DOWN
+from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
+from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import Unsealer, check_customer_key
 from dwd.objects.authorisation import visit
-from dwd.objects.borrowed import LentAnswer
 from dwd.objects.consistency import look
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
+from dwd.objects.memory_budgets import NARROW_BYTES
 from dwd.objects.ports import STEP_SECONDS
+from dwd.objects.read_through import RemoteAnswer
 from dwd.objects.replication import status_of
-from dwd.objects.rooms import NARROW_BYTES
 from dwd.objects.values import Caller, Checksum, ObjectInfo, ReplicationStatus
 from dwd.objects.versions import wanted_version
 from dwd.runtime.budget import LEND_SECONDS, Lease
@@ -216,14 +217,14 @@ class Reader:
 
     def spans(self) -> AsyncGenerator[list[Buffer], None]:
         """See ObjectReader."""
-        elsewhere = self._answer.inline is not None or isinstance(self._answer, LentAnswer)
+        elsewhere = self._answer.inline is not None or isinstance(self._answer, RemoteAnswer)
         return self._from_answer() if elsewhere else self._from_blocks()
 
     async def _from_answer(self) -> AsyncGenerator[list[Buffer], None]:
         """Yields the bytes that came with the row, or that its lender has."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
-        elif isinstance(self._answer, LentAnswer) and self._range.end > self._range.start:
+        elif isinstance(self._answer, RemoteAnswer) and self._range.end > self._range.start:
             async with aclosing(self._answer.loan.chunks(self._range, self._unsealer)) as pieces:
                 async for piece in pieces:
                     yield [piece]
@@ -240,7 +241,7 @@ class Reader:
     async def _from_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Fetches a span while the one before it is being sent, where the node has room. A lone one needs no task."""
         under_way: deque[_Span] = deque()
-        held, position, end = self._context.rooms.held, self._range.start, self._range.end
+        held, position, end = self._context.budgets.held, self._range.start, self._range.end
         blocks, more = deque(self._answer.blocks), self._answer.more
         try:
             with held:
@@ -266,7 +267,7 @@ class Reader:
         if not blocks or blocks[0].offset > position:
             name = f"{self._row.bucket}/{self._row.key}"
             raise Corrupt("objects.blocks_missing", f"{name}: metadata names no block at byte {position}")
-        placed, held, lease = blocks[0], self._context.rooms.held, None
+        placed, held, lease = blocks[0], self._context.budgets.held, None
         length = min(self._range.end, placed.end) - position
         if length > NARROW_BYTES and length > (wide := held.span_bytes()):
             length = wide - (placed.start + position - placed.offset) % wide
@@ -328,7 +329,7 @@ class Reader:
         while True:
             stored = placed.owned.stored
             try:
-                async with self._context.rooms.reading.holding(
+                async with self._context.budgets.reading.holding(
                     end - start, deadline=deadline, line=self, lend_after=LEND_SECONDS
                 ):
                     return await read_member(

@@ -1,4 +1,6 @@
-"""The ports through which the object API uses other regions. `dwd.geo.levels` and `dwd.strong` implement them."""
+"""The ports through which the object API uses other regions. `dwd.regions.replication.levels` and `dwd.regions.strong`
+implement them.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +12,15 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import LogIndex
-from dwd.base.pacts import Pact
-from dwd.base.regions import Charter, Federation, Region
+from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Replication
+from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.once import Once
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DeleteSeen, Precondition
 from dwd.meta.core.shard.put import Draftable
-from dwd.meta.core.shard.shared.rows import Content
+from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.objects.at_rest import Unsealer
@@ -35,7 +37,7 @@ BORROWED = LogIndex(0)
 """Stands for the last change of a row that another region has lent."""
 
 
-class Loan(Protocol):
+class RemoteSource(Protocol):
     """Reads a version that only another region has. Every method raises Unavailable if that region is unreachable or no
     longer has the version.
     """
@@ -58,12 +60,12 @@ class Loan(Protocol):
         ...
 
 
-class Lenders(Protocol):
+class ReadThrough(Protocol):
     """Finds versions that this region lacks in the other regions."""
 
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
-    ) -> Loan | None:
+    ) -> RemoteSource | None:
         """Returns None unless another region has a better answer than this one. With `surely` it raises Unavailable
         geo.not_here_yet where no version is known and some region does not answer.
         """
@@ -81,7 +83,7 @@ class Copies(Protocol):
 class Disks(Protocol):
     """Tells whether regions run on old disks."""
 
-    async def why_behind(self, charter: Charter, region: Region, source: Region) -> str:
+    async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
         """Returns a reason while the region may lack what it had acknowledged to the source. Raises DwError."""
         ...
 
@@ -161,11 +163,11 @@ class Lease(Protocol):
 
 
 @dataclass(slots=True)
-class RegionsSocket:
+class RegionPorts:
     """Holds the ports, which are built on the object API and therefore after it."""
 
     port: OtherRegions | None = None
-    lenders: Lenders | None = None
+    lenders: ReadThrough | None = None
     copies: Copies | None = None
     disks: Disks | None = None
     uploads: Uploads | None = None

@@ -7,24 +7,24 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
-from dwd.access.actions import Action
+from dwd.base.crdt.clock import dot_at, region_of
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import RECENT_MS, REPLICATION, Replication, Rule, decode_replication, encode_replication
 from dwd.base.versions import NULL_VERSION
-from dwd.crdt.clock import dot_at, region_of
+from dwd.meta.core.shard.replication.filters import fingerprint
+from dwd.meta.core.shard.replication.queries import DeliveryAnswer, GetDelivery
+from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.shared.filters import fingerprint
-from dwd.meta.core.shard.shared.queries import DeliveryAnswer, GetDelivery
-from dwd.meta.core.shard.shared.rows import Slot
+from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import bucket_for
 from dwd.objects.consistency import elsewhere
 from dwd.objects.context import Context
 from dwd.objects.documents import document, keep_document, kept_document
 from dwd.objects.regions_port import BORROWED, plugged
 from dwd.objects.values import EVERY_REGION, Caller, ReplicationStatus
-from dwd.runtime.abreast import abreast
+from dwd.runtime.concurrency import for_each_concurrent
 
 DISKS_SECONDS = 3.0
 
@@ -108,7 +108,7 @@ async def refuse_old_disks(context: Context, federation: Federation, before: Rep
                 if why := await disks.why_behind(federation.charter, *pair):
                     reasons.append(f"{why}, so it may still need the copies in {pair[1].name}")
 
-    await abreast(pairs, ask, at_once=len(pairs))
+    await for_each_concurrent(pairs, ask, at_once=len(pairs))
     if reasons:
         hint = "wait for its event `region.caught_up`; if the region that it waits for is lost, fail that over first"
         raise SafetyRefused("geo.stale_copies", min(reasons), hint=hint)

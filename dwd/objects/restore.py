@@ -4,23 +4,23 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.access.actions import Action
 from dwd.base.errors import Unavailable
 from dwd.base.versions import CURRENT, NULL_VERSION
+from dwd.blocks.placement.core.classes import STANDARD
+from dwd.blocks.placement.policies import class_remote_tier
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.archive_commands import RestoreVersion
 from dwd.meta.core.shard.class_commands import Moved
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.meta.core.shard.restore_commands import RestoreVersion
 from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit
 from dwd.objects.consistency import require_served, settle
 from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
-from dwd.objects.core.lifecycle_judge import LATEST_MS, REAL_DAYS
+from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
 from dwd.objects.versions import DESCRIBE_TRIES, wanted_version
-from dwd.placement.core.classes import STANDARD
-from dwd.placement.policies import class_depot
 
 
 async def restore(
@@ -36,7 +36,7 @@ async def restore(
         answer = await context.meta.read(query, deadline=deadline)
         found = at.found(Action.RESTORE_OBJECT, key, answer, version=version)
         said = decode_headers(found.headers)
-        if not class_depot(said.storage_class, context.meta.view.topology()):
+        if not class_remote_tier(said.storage_class, context.meta.view.topology()):
             return False
 
         def make(now: BucketRow, found: ObjectRow = found) -> RestoreVersion:

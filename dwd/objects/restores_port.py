@@ -7,7 +7,7 @@ from typing import Protocol
 
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.objects.regions_port import Loan
+from dwd.objects.regions_port import RemoteSource
 
 
 class Restores(Protocol):
@@ -17,7 +17,7 @@ class Restores(Protocol):
         """Returns whether `find` is worth a call. It asks nobody."""
         ...
 
-    async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> Loan | None:
+    async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
         """Returns None where the cluster answers by itself. Raises Unavailable restore.not_here_yet."""
         ...
 

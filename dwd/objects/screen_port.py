@@ -1,4 +1,6 @@
-"""The port through which classification looks at what is written. `dwd.classification.screening` implements it."""
+"""The port through which classification looks at what is written. `dwd.features.compliance.classification.write_screen`
+implements it.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from dwd.objects import (
     copy,
     delete,
     documents,
-    lifecycle,
+    expiration,
     listing,
     multipart,
     object_access,
@@ -76,7 +76,7 @@ class ObjectService:
         self.destinations = bound(replication.destinations)
         self.set_destinations = bound(replication.set_destinations)
         self.serving_url = bound(replication.serving_url)
-        self.expiry = bound(lifecycle.expiry)
+        self.expiry = bound(expiration.expiry)
         self.put = measured("put", put.put, context)
         self.open = measured("open", read.open_object, context)
         self.head = measured("head", read.head, context)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import SWITCH, OneOf, Whole
 from dwd.objects.core.frames import LEVEL_MAX
-from dwd.settings.declaration import Setting
-from dwd.settings.kinds import SWITCH, OneOf, Whole
 
 DEFAULT_COMPRESSION = Setting(
     name="objects.default_compression",

@@ -15,8 +15,8 @@ from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.multipart import upload_for_part
 from dwd.objects.read import Reader
-from dwd.objects.screening import is_screened
 from dwd.objects.values import Caller, PartInfo
+from dwd.objects.write_screen import is_screened
 
 KEPT_PER_BYTE_MAX = 3
 """A part keeps at most so many times its own size alive in blocks. A smaller range gets blocks of its own."""

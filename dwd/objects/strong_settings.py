@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.pacts import Pact
-from dwd.base.regions import Charter
+from dwd.base.regions import FederationConfig
 from dwd.base.replication import REPLICATION, decode_replication
+from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control.documents import VERSIONING
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, decode_rules
 
 
-def hindrance(charter: Charter, pact: Pact, documents: Mapping[str, bytes]) -> str:
+def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mapping[str, bytes]) -> str:
     """Returns what among these documents of a bucket does not go with its pact, if anything."""
     if documents.get(VERSIONING):
         return "versioning"

@@ -15,8 +15,8 @@ from dwd.base.errors import (
     Unauthenticated,
 )
 from dwd.objects.context import Context
-from dwd.observability import tracing
-from dwd.observability.metrics import Audience, counter, histogram
+from dwd.runtime.observability import tracing
+from dwd.runtime.observability.metrics import Audience, counter, histogram
 
 P = ParamSpec("P")
 R = TypeVar("R")

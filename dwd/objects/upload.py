@@ -27,14 +27,14 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
-from dwd.objects.bundler import Bundler, Cohort, Seat
 from dwd.objects.context import Context, policy_for, propose
-from dwd.objects.core.cutter import Cutter
+from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.packing import Packed, Packer
 from dwd.objects.packing_metrics import count_packed
+from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.regions_port import DRAFTED_FIELD
 from dwd.objects.upload_port import Body
-from dwd.runtime.abreast import first_of
+from dwd.runtime.concurrency import first_error
 from dwd.runtime.files import Buffer
 
 Ts = TypeVarTuple("Ts")
@@ -83,7 +83,7 @@ class Upload:
         packer: Callable[[], Packer | None],
         *,
         inline: bool = True,
-        bundler: Bundler | None = None,
+        batcher: PutBatcher | None = None,
         deadline: float,
     ) -> None:
         """`packer` is asked once, before the first block. `inline`: a small body needs no blocks. With a `bundler`
@@ -100,8 +100,8 @@ class Upload:
         self._deadline = deadline
         self._md5 = hashlib.md5(usedforsecurity=False)
         self._writing: deque[asyncio.Task[StoredBlock]] = deque()
-        self._bundler = bundler
-        self._seated: tuple[Seat, Packed] | None = None
+        self._batcher = batcher
+        self._seated: tuple[BatchEntry, Packed] | None = None
         self.stored = Stored()
 
     async def run(self, body: Body) -> Stored:
@@ -113,7 +113,7 @@ class Upload:
                 await self._store(body, tasks)
         except BaseExceptionGroup as group:
             await self.discard()
-            raise first_of(group) from group
+            raise first_error(group) from group
         except BaseException:
             await self.discard()
             raise
@@ -126,7 +126,7 @@ class Upload:
         return Stored(size=len(data), etag=self._md5.hexdigest(), inline=data)
 
     async def _store(self, body: Body, tasks: asyncio.TaskGroup) -> None:
-        cutter = Cutter()
+        cutter = Chunker()
         async with aclosing(body.chunks()) as chunks:
             async for chunk in chunks:
                 self.stored.size += len(chunk)
@@ -152,7 +152,7 @@ class Upload:
             await self._finish_one()
         if not self._position:
             self._packer = self._packer_for()
-        lease = await self._context.rooms.writing.take(len(block), deadline=self._deadline, line=self)
+        lease = await self._context.budgets.writing.take(len(block), deadline=self._deadline, line=self)
         task = tasks.create_task(self._pack_and_write(block, self._position))
         self._position += len(block)
         # However it ends: one that is cancelled before its first step runs no `finally`.
@@ -166,12 +166,12 @@ class Upload:
             packed = await self._beside(len(block), self._packer.pack, block, position)
         if packed.packing:
             count_packed(len(block), len(packed.data))
-        plain, bundler = len(block) if packed.packing else 0, self._bundler
-        if bundler is None or not self._may_share(bundler):
+        plain, batcher = len(block) if packed.packing else 0, self._batcher
+        if batcher is None or not self._may_share(batcher):
             return await self._write_alone(packed, plain)
         row = self._row
-        cohort = Cohort(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
-        written = await bundler.write(cohort, self._key, packed.data, deadline=self._deadline)
+        batch_key = BatchKey(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
+        written = await batcher.write(batch_key, self._key, packed.data, deadline=self._deadline)
         if isinstance(written, StoredBlock):
             return _holding(written, packed, plain)
         self._seated, self.stored.bundle_key = (written, packed), written.key
@@ -184,11 +184,11 @@ class Upload:
         )
         return written.stored
 
-    def _may_share(self, bundler: Bundler) -> bool:
+    def _may_share(self, batcher: PutBatcher) -> bool:
         """Returns whether the body is one small block of the standard class, and every node can read bundles."""
         return (
             self._single
-            and self.stored.size <= bundler.object_bytes_max
+            and self.stored.size <= batcher.object_bytes_max
             and not self._storage_class
             and self._context.meta.version(CONTROL_GROUP) >= bundles.VERSION
         )
@@ -262,7 +262,7 @@ class Upload:
         except Conflict as error:
             if seated is None or member is None or error.code != BUNDLE_CLOSED:
                 raise
-        async with self._context.rooms.writing.holding(member.length, deadline=self._deadline, line=self):
+        async with self._context.budgets.writing.holding(member.length, deadline=self._deadline, line=self):
             self.stored.blocks = [await self._write_alone(seated[1], member.plain)]
         self._seated, self.stored.member, self.stored.bundle_key = None, None, ""
         return await self.named_by(proposing())
@@ -275,8 +275,8 @@ class Upload:
         ended = [task for task in self._writing if task.done() and not task.cancelled()]
         blocks.extend(task.result() for task in ended if task.exception() is None)
         self._writing.clear()
-        if self._bundler and self._seated:
-            self._bundler.give_up(self._seated[0])
+        if self._batcher and self._seated:
+            self._batcher.give_up(self._seated[0])
         elif blocks:
             self._context.blocks.discard(blocks)
         if self.stored.staged:

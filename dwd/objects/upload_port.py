@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from typing import Protocol
 
-from dwd.access.wishes import AclWish
+from dwd.objects.access.acl_spec import AclSpec
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption
 from dwd.objects.values import (
@@ -61,7 +61,7 @@ class Uploads(Protocol):
         checksum_kind: ChecksumKind | None,
         checksum_composite: bool = True,
         encryption: Encryption | None = None,
-        acl: AclWish | None = None,
+        acl: AclSpec | None = None,
         deadline: float,
     ) -> UploadInfo: ...
 

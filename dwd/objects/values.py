@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from dwd.access.facts import NO_FACTS, RequestFacts
+from dwd.base.fast_dataclass import fast_dataclass
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
-from dwd.base.passing import passing
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Versioning
+from dwd.objects.access.facts import NO_FACTS, RequestFacts
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
 ANY_POLICY = Policy(profile="")
@@ -21,7 +21,7 @@ SOURCE_ETAG = "dwd-source-etag"
 """User metadata by which imports and mirrors know their copies: the etag of what the object was made from."""
 
 
-@passing
+@fast_dataclass
 class Caller:
     """Who uses the object API, and what their request says of itself."""
 
@@ -95,7 +95,7 @@ class Checksum:
     composite: bool = False
 
 
-@passing
+@fast_dataclass
 class ObjectHeaders:
     """What the client said about an object besides its bytes."""
 
@@ -139,7 +139,7 @@ class BucketInfo:
     """Whether versions of its objects can be locked."""
 
 
-@passing
+@fast_dataclass
 class ObjectInfo:
     bucket: str
     key: str
@@ -161,7 +161,7 @@ class ObjectInfo:
     """Told by `head` and `open`, where the bucket names its regions."""
 
 
-@passing
+@fast_dataclass
 class Deletion:
     """`existed`: there was something to delete. `version` is what was deleted, or the delete marker that was made."""
 

@@ -6,18 +6,25 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from dwd.access.actions import Action
-from dwd.access.facts import NOTHING_SAID, Said, hold_said, retention_said
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
-from dwd.doors.current import changed, is_serving
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.version_commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
+from dwd.net.middleware.current import changed, is_serving
+from dwd.objects.access.actions import Action
+from dwd.objects.access.facts import NOTHING_SAID, Said, hold_said, retention_said
 from dwd.objects.authorisation import bucket_for, visit
+from dwd.objects.class_retention import (
+    changing,
+    classification_of,
+    require_class_kept,
+    require_deletable,
+    retention_classes,
+)
 from dwd.objects.consistency import (
     begin_listing,
     begin_write,
@@ -30,7 +37,6 @@ from dwd.objects.consistency import (
 from dwd.objects.context import Context, converted, listed, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.version_names import parse_version, version_name
-from dwd.objects.keeping import changing, classification_of, keeping_of, require_class_kept, require_not_kept
 from dwd.objects.values import (
     Caller,
     Deletion,
@@ -83,7 +89,7 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
 async def delete_version(
     context: Context, caller: Caller, bucket: str, key: str, version: str, *, bypass: bool = False, deadline: float
 ) -> Deletion:
-    """Raises PermissionDenied objects.locked, and as `require_not_kept` does."""
+    """Raises PermissionDenied objects.locked, and as `require_deletable` does."""
     at = await visit(context, caller, bucket, deadline=deadline)
     at.require(Action.DELETE_OBJECT, key, version=version)
     if bypass:
@@ -107,15 +113,15 @@ async def delete_version(
         if found and found.lock.protects(context.clock.unix_ms(), bypass=bypass):
             hint = "it can be deleted once its retention and legal hold are over"
             raise PermissionDenied("objects.locked", "the version is locked, and still to be restored", hint=hint)
-    if (judged := keeping_of(context.meta.view, at.row).keeps) and found is None:
+    if (judged := retention_classes(context.meta.view, at.row).keeps) and found is None:
         found = await present()
 
     def command(now: BucketRow) -> DeleteVersion:
-        keeping = keeping_of(context.meta.view, now)
+        keeping = retention_classes(context.meta.view, now)
         if keeping.keeps and not judged:
             raise changing(bucket)
         if found is not None:
-            require_not_kept(keeping, found, context.clock.unix_ms())
+            require_deletable(keeping, found, context.clock.unix_ms())
         return DeleteVersion(bucket=bucket, key=key, bucket_epoch=now.epoch, version=name, bypass=bypass)
 
     receipt = await propose(context, at.row, command, deadline=deadline)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.observability.metrics import Audience, counter, gauge, histogram
+from dwd.runtime.observability.metrics import Audience, counter, gauge, histogram
 
 PROPOSALS = counter(
     "dwd.raft.proposals",

@@ -12,8 +12,8 @@ from collections import deque
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 
 PROBE_SECONDS = 0.25
 RECENT_PROBES = 20

@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
-from dwd.observability.metrics import Audience, Counter, Declaration, Gauge, Instrument, Reading, counter, gauge
+from dwd.runtime.observability.metrics import Audience, Counter, Declaration, Gauge, Instrument, Reading, counter, gauge
 from dwd.runtime.processes import resident_bytes
 
 _CPU = counter(

@@ -23,8 +23,8 @@ from dwd.base.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import PACE_DEFAULT, Pacer
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker

@@ -43,10 +43,10 @@ def run(
 ) -> None:
     """Run the daemon in the foreground until SIGTERM or SIGINT."""
     with importing():
-        from dwd.config.load import load
+        from dwd.node.config.load import load
         from dwd.node.main import run_daemon
         from dwd.node.ports import Ports
-        from dwd.testing.hurried_rules import hurried_rules
+        from dwd.testing.fast_rules import fast_rules
         from dwd.testing.ports import faulty_ports, recording_disk
 
     settings = load(config, os.environ)
@@ -56,7 +56,7 @@ def run(
     if faults is not None:
         ports = faulty_ports(settings, faults, ports.disk)
     if hurry_alerts:
-        ports = replace(ports, alert_rules=hurried_rules())
+        ports = replace(ports, alert_rules=fast_rules())
     sys.exit(run_daemon(settings, ports))
 
 

@@ -30,15 +30,15 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId, parse_hex_id
-from dwd.config.settings import Settings
-from dwd.devices.service import LocalFragments
+from dwd.blocks.devices.service import LocalFragments
+from dwd.net.rpc.channels import Directory
+from dwd.node.config.settings import Settings
 from dwd.node.ports import Disk, Ports
-from dwd.rpc.channels import Directory
 from dwd.runtime.tasks import Tasks
 from dwd.testing.clock import SkewedClock
+from dwd.testing.fault_proxy import FaultProxy, Link
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
-from dwd.testing.relay import Link, Relay
 from dwd.testing.slow_fragments import SlowFragments
 
 POLL_SECONDS = 0.02
@@ -76,7 +76,7 @@ class Faults:
         self._vfs: FullVfs | None = None
         self._seen = _version(path)
         self._rules = load_rules(path)
-        self._relay: Relay
+        self._relay: FaultProxy
         self._obey()
 
     def ports(self, disk: Disk) -> Ports:
@@ -111,8 +111,8 @@ class Faults:
     def _detour(self, node: NodeId, port: int) -> tuple[str, int]:
         return self._relay.detour(node, port)
 
-    def relay(self, own: NodeId, directory: Directory) -> Relay:
-        return Relay(
+    def relay(self, own: NodeId, directory: Directory) -> FaultProxy:
+        return FaultProxy(
             own,
             directory,
             is_cut=lambda source, target: (source, target) in self._rules.cut,

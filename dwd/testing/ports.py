@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from dwd.config.settings import Settings
+from dwd.net.pki import identity as identities
+from dwd.node.config.settings import Settings
 from dwd.node.paths import paths_of
 from dwd.node.ports import Disk, Ports
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import UndoLog
-from dwd.security import identity as identities
 from dwd.testing.faults import Faults
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs

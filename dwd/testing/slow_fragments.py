@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId
-from dwd.devices.fragments import Fetched, Purpose, PutFragment
-from dwd.devices.service import LocalFragments
-from dwd.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 
 
 class SlowFragments(LocalFragments):

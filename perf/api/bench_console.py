@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from dwd.console.rpc.api import SHARED_SECONDS
+from dwd.api.console.rpc.api import SHARED_SECONDS
 from perf.harness.cluster import Cluster, cpu_seconds, dwctl, resident_mib
 from perf.meta.bench_large_bucket import MODEL, fill_stopped, shard_directory
 from perf.meta.bench_listing import BUCKET, Figure

@@ -16,37 +16,37 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from typing import Any
 
-from dwd.access.actions import Action
-from dwd.access.context import VALUE_CHARS_MAX
-from dwd.access.decide import BucketRules, Request, decide
-from dwd.access.document import read_policy
-from dwd.access.facts import RequestFacts, context_of
-from dwd.access.principals import ANONYMOUS
+from dwd.api.s3.core.batch_delete import Outcome, batch_document, read_batch
+from dwd.api.s3.core.chunked import CHUNK_BYTES_MEAN, CHUNKS_AHEAD, ChunkedDecoder
+from dwd.api.s3.core.conditions import parse_etags
+from dwd.api.s3.core.head import parse_head
+from dwd.api.s3.core.listing import list_document, read_list_query
+from dwd.api.s3.core.object_headers import read_object_headers
+from dwd.api.s3.core.ranges import parse_range
+from dwd.api.s3.core.sigv4 import canonical_tail, read_claim
+from dwd.api.s3.core.uploads import read_completion
 from dwd.base.errors import DwError
 from dwd.base.ids import Stamp
 from dwd.base.units import MIB
+from dwd.base.validation.json_read import read_json
+from dwd.base.validation.json_schema.schema import read_schema
+from dwd.base.validation.paths import is_plain_path, stays_below
 from dwd.base.work import finish
-from dwd.gateway.core.batch_delete import Outcome, batch_document, read_batch
-from dwd.gateway.core.chunked import CHUNK_BYTES_MEAN, CHUNKS_AHEAD, ChunkedDecoder
-from dwd.gateway.core.conditions import parse_etags
-from dwd.gateway.core.head import parse_head
-from dwd.gateway.core.listing import list_document, read_list_query
-from dwd.gateway.core.object_headers import read_object_headers
-from dwd.gateway.core.ranges import parse_range
-from dwd.gateway.core.sigv4 import canonical_tail, read_claim
-from dwd.gateway.core.uploads import read_completion
 from dwd.meta import codec
 from dwd.meta.core.shard.queries import ListAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PartRow
+from dwd.objects.access.actions import Action
+from dwd.objects.access.context import VALUE_CHARS_MAX
+from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.facts import RequestFacts, context_of
+from dwd.objects.access.principals import ANONYMOUS
 from dwd.objects.completion import complete
+from dwd.objects.s3protocol.dates import parse_http_date
+from dwd.objects.s3protocol.encoded_words import header_text
+from dwd.objects.s3protocol.signing import canonical_query
 from dwd.objects.values import NO_CLAIM, ChecksumKind, CompletedPart, ListPage, ObjectHeaders, ObjectInfo, UploadInfo
 from dwd.raft.core.types import ZERO_INDEX
-from dwd.s3protocol.dates import parse_http_date
-from dwd.s3protocol.encoded_words import header_text
-from dwd.s3protocol.signing import canonical_query
-from dwd.validation.json_read import read_json
-from dwd.validation.json_schema.schema import read_schema
-from dwd.validation.paths import is_plain_path, stays_below
 
 RUNS = 5
 LINE_BYTES = 16 * 1024

@@ -32,11 +32,11 @@ from dwd.base.ids import NodeId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
 from dwd.blocks.codec import encode, rebuild
-from dwd.placement.core.profiles import ALIASES, Kind, parse_profile
-from dwd.runtime.abreast import abreast
+from dwd.blocks.placement.core.profiles import ALIASES, Kind, parse_profile
+from dwd.runtime.concurrency import for_each_concurrent
 from perf.harness import disk
 from perf.harness.percentiles import percentiles_ms, written
-from tests.twins.memory_blocks import MemoryCluster
+from tests.fakes.memory_blocks import MemoryCluster
 
 T = TypeVar("T")
 PROFILES = ("none", "replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-8", "raidz3-8", *ALIASES)
@@ -88,7 +88,7 @@ async def _timed(operation: Callable[[T], Awaitable[None]], items: Iterable[T]) 
         latencies.append(time.perf_counter() - started)
 
     began, used = time.perf_counter(), time.process_time()
-    await abreast(items, one, at_once=AT_ONCE)
+    await for_each_concurrent(items, one, at_once=AT_ONCE)
     mb = len(latencies) * BLOCK_BYTES / 1e6
     return Rate(
         mb_s=mb / (time.perf_counter() - began),

@@ -33,18 +33,18 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Policy
 from dwd.base.units import KIB
+from dwd.blocks.devices.fragments import Fetched, Fragments, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.fragments import Fetched, Fragments, PutFragment
-from dwd.devices.volumes.fragment import FragmentKey, decode_head
-from dwd.placement.core.profiles import parse_profile
-from dwd.placement.topology import DeviceHealth, DeviceView
-from dwd.runtime.abreast import abreast
+from dwd.runtime.concurrency import for_each_concurrent
 from perf.blocks.bench_placement import cluster, planned
 from perf.cluster.scale.fleet import ZONES
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster
 from perf.harness.percentiles import percentiles_ms, written
-from tests.twins.memory_blocks import MemoryTopology, NodeTopology
-from tests.twins.virtual_time import SeededRng, VirtualClock, run_virtually
+from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
 
 T = TypeVar("T")
 OBJECT_BYTES = 256 * KIB
@@ -139,7 +139,7 @@ async def _closed_loop(verb: str, operation: Callable[[int], Awaitable[None]], n
         await operation(number)
         ends.append((now(), now() - began))
 
-    await abreast(range(max(OPERATIONS_MIN, TURNS * clients)), one, at_once=clients)
+    await for_each_concurrent(range(max(OPERATIONS_MIN, TURNS * clients)), one, at_once=clients)
     steady = ends[clients:-clients]
     bytes_s = (len(steady) - 1) * OBJECT_BYTES / (steady[-1][0] - steady[0][0])
     return Cell(

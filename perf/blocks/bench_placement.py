@@ -14,10 +14,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
-from dwd.placement.core.layout import Layout, LayoutDevice
-from dwd.placement.core.movement import Load, Movement
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.core.profiles import parse_profile
+from dwd.blocks.placement.core.layout import Layout, LayoutDevice
+from dwd.blocks.placement.core.movement import Load, Movement
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.core.profiles import parse_profile
 
 LOAD = Load(profile=parse_profile("rs-4-2"), data_bytes=1 << 40)
 SHAPES = ((6, 1, 1), (6, 6, 1), (12, 3, 1), (12, 1, 1), (30, 3, 1), (60, 1, 1), (60, 3, 1), (100, 5, 1), (100, 5, 4))

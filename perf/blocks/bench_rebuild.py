@@ -29,13 +29,13 @@ from botocore.config import Config
 from rich.console import Console
 from rich.table import Table
 
-from dwctl.commands.heal import ask_status
+from dwctl.commands.blocks.heal import ask_status
 from dwctl.context import read_cluster
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
 from dwctl.session import connected
 from dwd.base.errors import DwError
-from dwd.healing.ledger import LedgerWorker
+from dwd.blocks.healing.repair_log import RepairLogWorker
 from perf.harness import disk, s3_load
 from perf.harness.aims import REBUILD_OF_DISK, REBUILD_P99_MAX
 from perf.harness.cluster import Cluster, cpu_seconds, dwctl
@@ -241,7 +241,7 @@ def wait_whole(client: AdminClient, cluster: Cluster, least: int, began: float, 
         time.sleep(LOOK_SECONDS)
     else:
         sys.exit(f"not rebuilt after {REBUILD_SECONDS_MAX:.0f} s")
-    time.sleep(2 * LedgerWorker.idle_seconds)
+    time.sleep(2 * RepairLogWorker.idle_seconds)
     starts, ends, sizes = zip(*(each for each in repairs(ledgers, began) if each[0] <= now), strict=True)
     first, last = min(starts), max(ends)
     before = max((at for at in used if at <= first), default=None)

@@ -12,20 +12,20 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from dwd.admin.rpc.topology import tree_reply
+from dwd.api.admin.rpc.topology import tree_reply
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId, ShardEpoch, Stamp
 from dwd.base.policy import Goal, Policy
-from dwd.failover.local.core.preflight import preflight
-from dwd.fleet.core.facts import GroupFacts, Space
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
+from dwd.cluster.decommission.core.facts import GroupFacts, Space
+from dwd.cluster.failover.core.preflight import preflight
+from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.control.shard_map import ShardMap
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.core.profiles import parse_scheme
-from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from dwd.survival.core.goals import Aim, GoalJudge
-from dwd.survival.core.picture import Picture, Stock
 
 SIZES = (10, 100, 1_000)
 ZONES, NODES_PER_RACK, DEVICES_PER_NODE, GROUPS_PER_NODE = 5, 20, 4, 10
@@ -53,7 +53,7 @@ def group(number: int, nodes: int) -> GroupFacts:
     return GroupFacts(group=GroupId(number), leader=voters[0], configuration=configuration, working=frozenset(voters))
 
 
-def picture_of(nodes: int) -> Picture:
+def picture_of(nodes: int) -> SurvivalSnapshot:
     rows = tuple(map(node_row, range(nodes)))
     views = [
         DeviceView(
@@ -71,14 +71,14 @@ def picture_of(nodes: int) -> Picture:
     devices = tuple(active(device=view.device, node=view.node, reason="", rack="") for view in views)
     shards = ShardMap(epoch=ShardEpoch(1), ranges=())
     layout = plan_layout(layout_devices(views), epoch=LayoutEpoch(1), width=6)
-    return Picture(
+    return SurvivalSnapshot(
         topology=Topology(cluster=None, nodes=rows, devices=devices, layouts=(), shard_map=shards, settings=()),
         devices=tuple(views),
         layout=layout,
         in_use=(layout,),
         groups=tuple(group(number, nodes) for number in range(GROUPS_PER_NODE * nodes)),
         spaces={view.device: Space(free=1, total=2) for view in views},
-        stock=Stock(blocks={parse_scheme("rs-4-2"): 1, parse_scheme("replica-3"): 1}),
+        stock=BlockCounts(blocks={parse_scheme("rs-4-2"): 1, parse_scheme("replica-3"): 1}),
         now_ms=0,
     )
 
@@ -91,10 +91,12 @@ def seconds(work: Callable[[], object]) -> float:
 
 def measure(nodes: int) -> str:
     picture, policy = picture_of(nodes), Policy(profile="rs-4-2", goal=Goal.ZONE)
-    aim = Aim(bucket="b", policy=policy, shards=tuple(one.group for one in picture.groups[1:]), stock=picture.stock)
+    aim = BucketGoal(
+        bucket="b", policy=policy, shards=tuple(one.group for one in picture.groups[1:]), stock=picture.stock
+    )
     zone = {row.node for row in picture.topology.nodes if row.domain.zone == "z0"}
     tree = seconds(lambda: tree_reply(picture, "device").SerializeToString())
-    verdict = seconds(lambda: GoalJudge(picture).judge(aim))
+    verdict = seconds(lambda: GoalChecker(picture).judge(aim))
     proof = seconds(lambda: preflight(picture, zone, {policy: "b"}))
     return f"{nodes:>6,} {picture.in_use[0].partitions:>11,} {tree:>7.3f} {verdict:>7.3f} {proof:>11.3f}"
 

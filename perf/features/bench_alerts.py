@@ -13,19 +13,19 @@ import time
 from collections.abc import Callable
 from itertools import pairwise
 
-from dwd.alerting.channels.core.channel import Channel, Kind
-from dwd.alerting.core.conditions.condition import Findings, Instance
-from dwd.alerting.core.judgement import Judgement
-from dwd.alerting.engine.core import rounds, states
-from dwd.alerting.engine.core.incidents import Scene
-from dwd.alerting.engine.core.ledger import Draft, Ledger
-from dwd.alerting.rules.table import RULES
 from dwd.base.work import Work
+from dwd.features.alerting.channels.core.channel import Channel, Kind
+from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance
+from dwd.features.alerting.core.rule_result import RuleResult
+from dwd.features.alerting.engine.core import rounds, states
+from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.rules.table import RULES
 
 TURN_MS_MAX = 20.0
 STORM = 1_000
 RULE = "NodeDown"
-SCENE = Scene(
+SCENE = AlertContext(
     cluster="lab",
     cluster_id="ab" * 16,
     rules={rule.name: rule for rule in RULES},
@@ -35,8 +35,10 @@ SCENE = Scene(
 
 def a_round(holding: int) -> Callable[[Draft], Work[object]]:
     found = tuple(Instance(labels=(("node", f"n{n}"),), value=1, explanation="It is silent.") for n in range(holding))
-    judgements = [Judgement(rule=rule, findings=Findings(instances=found * (rule.name == RULE))) for rule in RULES]
-    return lambda draft: rounds.play(draft, SCENE, judgements)
+    judgements = [
+        RuleResult(rule=rule, findings=ConditionResult(instances=found * (rule.name == RULE))) for rule in RULES
+    ]
+    return lambda draft: rounds.run_round(draft, SCENE, judgements)
 
 
 def main() -> int:
@@ -50,7 +52,7 @@ def main() -> int:
         "1,000 clear": a_round(0),
         "1,000 are resolved": a_round(0),
     }
-    ledger, longest_ms = Ledger(), 0.0
+    ledger, longest_ms = EngineState(), 0.0
     print("| step | processor, ms | longest turn, ms | messages |\n| --- | ---: | ---: | ---: |")
     for minute, (name, step) in enumerate(steps.items()):
         marks = [time.thread_time()]

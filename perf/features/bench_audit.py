@@ -20,16 +20,16 @@ from pathlib import Path
 
 import structlog
 
-from dwd.audit.core.queries import Query
-from dwd.audit.ports import TrailReader
-from dwd.base.audit import lines
-from dwd.base.audit.acts import Act
-from dwd.base.audit.verifier import CLOSING_PREFIX, Verifier
+from dwd.base.formats.audit import lines
+from dwd.base.formats.audit.events import AuditEvent
+from dwd.base.formats.audit.verifier import CLOSING_PREFIX, Verifier
 from dwd.base.ids import AUDIT_GROUP
 from dwd.base.units import DAY_MS
-from tests.twins.manual_clock import EPOCH_MS
-from tests.twins.meta_group import CLUSTER
-from tests.twins.trail_nodes import TrailNode, act, settled, trail_nodes
+from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.recording.ports import AuditReader
+from tests.fakes.audit_nodes import AuditNode, act, audit_nodes, settled
+from tests.fakes.manual_clock import EPOCH_MS
+from tests.fakes.meta_group import CLUSTER
 
 QUERY_SECONDS_MAX = 1.0
 VERIFIED_PER_SECOND_MIN = 100_000
@@ -39,7 +39,7 @@ COMPACTED_EVERY = 200_000
 QUERIES = 5
 
 
-def typical(number: int, options: argparse.Namespace) -> Act:
+def typical(number: int, options: argparse.Namespace) -> AuditEvent:
     """The users take turns, so that no index can skip more than it has to."""
     user = number % options.users
     return act(
@@ -54,7 +54,7 @@ def typical(number: int, options: argparse.Namespace) -> Act:
     )
 
 
-async def fill(nodes: list[TrailNode], options: argparse.Namespace) -> None:
+async def fill(nodes: list[AuditNode], options: argparse.Namespace) -> None:
     for start in range(0, options.records, NOTED_AT_ONCE):
         for number in range(start, min(start + NOTED_AT_ONCE, options.records)):
             nodes[0].recorder.note(typical(number, options))
@@ -66,7 +66,7 @@ async def fill(nodes: list[TrailNode], options: argparse.Namespace) -> None:
     await settled(nodes)
 
 
-async def timed(reader: TrailReader, query: Query) -> tuple[float, int]:
+async def timed(reader: AuditReader, query: Query) -> tuple[float, int]:
     """Returns the seconds for all pages, and the number of records on them."""
     began, found, cursor = time.perf_counter(), 0, 0
     while True:
@@ -76,7 +76,7 @@ async def timed(reader: TrailReader, query: Query) -> tuple[float, int]:
             return time.perf_counter() - began, found
 
 
-async def exported(reader: TrailReader, last: int) -> AsyncIterator[bytes]:
+async def exported(reader: AuditReader, last: int) -> AsyncIterator[bytes]:
     """Yields an export without its closing line."""
     yield lines.header_line(CLUSTER, 1, last).encode()
     for root in await reader.roots(1, last):
@@ -87,7 +87,7 @@ async def exported(reader: TrailReader, last: int) -> AsyncIterator[bytes]:
         yield lines.root_line(root).encode()
 
 
-async def records_per_second(reader: TrailReader, last: int) -> tuple[float, float]:
+async def records_per_second(reader: AuditReader, last: int) -> tuple[float, float]:
     """Returns how fast both nodes together make an export, and how fast the offline verifier reads it."""
     verifier, digest, seconds = Verifier(await reader.public_key()), sha256(), 0.0
     start = time.perf_counter()
@@ -103,7 +103,7 @@ async def records_per_second(reader: TrailReader, last: int) -> tuple[float, flo
 
 async def measure(folder: Path, options: argparse.Namespace) -> bool:
     """Returns whether both aims were met."""
-    async with trail_nodes(folder, 2) as nodes:
+    async with audit_nodes(folder, 2) as nodes:
         reader, began = nodes[0].reader, time.perf_counter()
         await fill(nodes, options)
         ((size,),) = nodes[0].sql("SELECT page_count * page_size FROM pragma_page_count, pragma_page_size")

@@ -15,15 +15,15 @@ import tracemalloc
 from collections.abc import Iterator
 from pathlib import Path
 
-from dwd.doors.request import SAMPLE_BYTES, Door, Effect, Request
-from dwd.monitor.core.judge import Judge
-from dwd.monitor.core.lockouts import Lockouts
-from dwd.monitor.core.rehearsal import Rehearsal
-from dwd.monitor.core.settings import DEFAULTS
-from dwd.monitor.core.tally import ADDRESSES_MAX, USES_MAX, Failures, Report, Use
-from dwd.monitor.core.verdicts import Round
-from dwd.monitor.gate import Gate
-from dwd.monitor.sentry import Sentry
+from dwd.features.intrusion.core.activity import ADDRESSES_MAX, USES_MAX, Failures, Report, Use
+from dwd.features.intrusion.core.analyzer import Analyzer
+from dwd.features.intrusion.core.detections import Round
+from dwd.features.intrusion.core.lockout_trial import LockoutTrial
+from dwd.features.intrusion.core.lockouts import Lockouts
+from dwd.features.intrusion.core.settings import DEFAULTS
+from dwd.features.intrusion.lockout_filter import LockoutFilter
+from dwd.features.intrusion.middleware import IntrusionMiddleware
+from dwd.net.middleware.request import SAMPLE_BYTES, Effect, Interface, Request
 from dwd.runtime.clock import SystemClock
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster
 
@@ -34,15 +34,17 @@ STORED = 2_000
 FLOOD_ROUNDS = 20
 VERBS = {"put": Effect.WRITE, "get": Effect.READ}
 CLOCK = SystemClock()
-ACCOUNTS = Rehearsal("")
+ACCOUNTS = LockoutTrial("")
 """In this directory every key exists, and no network is familiar."""
 
 
 def monitor_seconds(effect: Effect) -> float:
     """Returns the time of the three calls that a door makes for one request, as the best of five runs."""
-    sentry = Sentry(Gate(ACCOUNTS, DEFAULTS, CLOCK), ACCOUNTS, b"secret")
+    sentry = IntrusionMiddleware(LockoutFilter(ACCOUNTS, DEFAULTS, CLOCK), ACCOUNTS, b"secret")
     sentry.watching, sample = True, os.urandom(SAMPLE_BYTES)
-    request = Request(door=Door.S3, address="10.0.0.1", credential="KEY", who="user/ann", bucket="b", effect=effect)
+    request = Request(
+        door=Interface.S3, address="10.0.0.1", credential="KEY", who="user/ann", bucket="b", effect=effect
+    )
     request.sample, keys, best = sample, [f"4096/{number}" for number in range(REQUESTS)], float("inf")
     for _ in range(5):
         began = time.process_time()
@@ -71,7 +73,7 @@ def request_seconds(seconds: float) -> Iterator[tuple[str, float]]:
             cluster.down()
 
 
-def flood(judge: Judge) -> float:
+def flood(judge: Analyzer) -> float:
     """Judges full reports of ever new addresses, keys and buckets. Returns the longest turn."""
     lockouts, longest = Lockouts(), 0.0
     for second in range(FLOOD_ROUNDS):
@@ -100,9 +102,9 @@ def main() -> None:
         own = monitor_seconds(VERBS[verb])
         shares.append(own / whole)
         print(f"{verb} 4 KiB: {own * 1e6:.2f} µs of {whole * 1e6:.0f} µs, {shares[-1]:.2%} (aim: {SHARE_MAX:.0%})")
-    longest = flood(Judge())
+    longest = flood(Analyzer())
     tracemalloc.start()
-    flood(judge := Judge())
+    flood(judge := Analyzer())
     held = tracemalloc.get_traced_memory()[0]
     del judge
     print(

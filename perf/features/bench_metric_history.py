@@ -23,13 +23,13 @@ import apsw
 
 from dwd.base.units import HOUR_SECONDS, MIB
 from dwd.base.work import Work
-from dwd.observability import metrics
-from dwd.observability.history.archive import Archive
-from dwd.observability.history.local import STEP, LocalHistory
-from dwd.observability.history.query import NOW, Query, Read, Span
-from dwd.observability.history.resolutions import RESOLUTIONS
-from tests.twins.history_node import MIDNIGHT_MS, declaration
-from tests.twins.manual_clock import ManualClock
+from dwd.features.metrics.archive import Archive
+from dwd.features.metrics.local import STEP, LocalHistory
+from dwd.features.metrics.resolutions import RESOLUTIONS
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.query import NOW, Query, Read, Span
+from tests.fakes.history_node import MIDNIGHT_MS, declaration
+from tests.fakes.manual_clock import ManualClock
 
 COUNTERS, GAUGES, HISTOGRAMS, SERIES_EACH = 60, 60, 24, 6
 NOISY = 2

@@ -24,14 +24,14 @@ from urllib.request import Request, urlopen
 
 import uvloop
 
-from dwd.observability import metrics
-from dwd.observability.exposition import Form
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.exposition import Form
 from perf.api.bench_cost import BUCKET, Kind, System, measure
 from perf.harness.aims import KIB
 from perf.harness.cluster import Cluster
 from perf.harness.meter import Meter
-from tests.twins.collector import collecting
-from tests.twins.rest import rest
+from tests.fakes.collector import collecting
+from tests.fakes.rest import rest
 
 SERIES = 10_000
 SCRAPES = 15

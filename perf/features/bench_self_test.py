@@ -19,21 +19,21 @@ from pathlib import Path
 
 import apsw
 
-from dwd.admin.context import OPERATOR
-from dwd.base.compliance import Framework, Scope
+from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Unavailable
-from dwd.compliance.checks.plaintext import PlaintextSearch
-from dwd.compliance.core.plaintext import Search
-from dwd.compliance.ledger import SEARCHES, folder_of
+from dwd.base.formats.compliance import Framework, Scope
+from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
+from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
+from dwd.features.compliance.enforcement.core.plaintext import Search
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.records import Records
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
-from dwd.observability import logs
+from dwd.runtime.observability import logs
 from perf.meta.bench_listing import BUCKET, Figure, clone
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.object_node import ObjectNode, object_node
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import ObjectNode, object_node
 
 ROUNDS = 9
 SCOPE = Scope(framework=Framework.HIPAA, bucket=BUCKET)

@@ -33,7 +33,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from dwd.sql.core.statements import Limits
+from dwd.features.sql.core.statements import Limits
 from perf.features import bench_sql_tables, orders
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.cluster import TICKS_PER_SECOND, WITHOUT_NUMBER, Cluster, dwctl, families, resident_mib

@@ -22,8 +22,8 @@ import zstandard
 
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
+from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.objects.core.packing import PackedBlock, Packer
-from dwd.placement.core.profiles import parse_profile
 from perf.blocks import bench_coding
 from perf.blocks.bench_coding import processor_rate
 from perf.gate import bare

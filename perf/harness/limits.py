@@ -20,11 +20,11 @@ import pyeclib.ec_iface
 
 from dwd.base.ids import ClusterId, NodeId
 from dwd.blocks.isal import fragment_math
-from dwd.rpc.options import channel_options, server_options
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.peers import node_server_name
+from dwd.net.rpc.options import channel_options, server_options
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority
-from dwd.security.credentials import request_certificate
-from dwd.security.peers import node_server_name
 from perf.harness.cluster import cpu_seconds
 
 MIB = 1024 * 1024

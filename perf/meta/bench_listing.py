@@ -26,7 +26,7 @@ from dwd.meta.core.shard.aging_commands import AgedVersions
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.core.versions import NEWEST
-from tests.twins.meta_group import EPOCH_MS, Group
+from tests.fakes.meta_group import EPOCH_MS, Group
 
 BUCKET = "data"
 FOLDER_KEYS = 100

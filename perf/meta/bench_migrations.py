@@ -24,7 +24,7 @@ from pathlib import Path
 
 import apsw
 
-from dwd.meta.core.migrations import ledger
+from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import LedgerRow
 from dwd.meta.store.database import SqliteTx
 from perf.cluster.bench_split import SIDES, ask, fill, p99
@@ -59,7 +59,7 @@ def finished_walk(cluster: Cluster) -> LedgerRow | None:
     (path,) = shard_directory(cluster.folder, cluster.names[0]).rglob("state.db")
     with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         return next(
-            (row for row in ledger.rows(SqliteTx(connection)) if row.rows and row.is_done(backward=False)), None
+            (row for row in applied_table.rows(SqliteTx(connection)) if row.rows and row.is_done(backward=False)), None
         )
 
 

@@ -27,28 +27,28 @@ from dwd.base.checksum import crc32c
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, ClusterId, DeviceId, LayoutEpoch, NodeId
 from dwd.base.units import KIB
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.fragments import PutFragment
+from dwd.blocks.devices.marker import format_device, read_marker
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.ports import Owner
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
-from dwd.devices.device import Device
-from dwd.devices.fragments import PutFragment
-from dwd.devices.marker import format_device, read_marker
-from dwd.devices.service import LocalFragments
-from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.placement.core.profiles import parse_scheme
-from dwd.rpc.channels import Channels, Lane
-from dwd.rpc.exchange.asker import Asker
-from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.core.serving import Call
-from dwd.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
-from dwd.rpc.exchange.server import Served
-from dwd.rpc.server import RpcServer
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.server import Call
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
+from dwd.net.rpc.exchange.server import ServerStream
+from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from dwd.security.authority import Authority, create_authority
-from dwd.security.credentials import Credential, request_certificate
-from tests.twins.memory_blocks import SeededRng
+from tests.fakes.memory_blocks import SeededRng
 
 CLUSTER = ClusterId("c1" * 16)
 HERE, THERE = NodeId(1), NodeId(2)
@@ -88,7 +88,7 @@ class Echo:
     def too_many(self) -> DwError:
         return Busy("bench.too_many", "too many")
 
-    def handle(self, calls: Sequence[Call[memoryview]], stream: Served[Any, Any, Any]) -> None:
+    def handle(self, calls: Sequence[Call[memoryview]], stream: ServerStream[Any, Any, Any]) -> None:
         for call in calls:
             stream.answer(call, [b""])
 
@@ -198,7 +198,7 @@ async def _bare(_: object, context: Any) -> None:
 async def _echo(_: object, context: Any) -> None:
     echo = Echo()
     async with Tasks("bench", _failed) as tasks:
-        await Served(GrpcServed(context), Bundles(), echo, echo.handle).run(tasks)
+        await ServerStream(GrpcServed(context), BatchCodec(), echo, echo.handle).run(tasks)
 
 
 async def measure(
@@ -246,11 +246,11 @@ class Empty:
 
     def __init__(self, channels: Channels, tasks: Tasks) -> None:
         def connect() -> GrpcStream[bytes]:
-            call: Any = channels.to(THERE, Lane.URGENT).stream_stream("/bench.Bare/Echo")()
+            call: Any = channels.to(THERE, ChannelKind.URGENT).stream_stream("/bench.Bare/Echo")()
             return GrpcStream(call)
 
-        self._asker: Asker[Pieces, memoryview, None, bytes] = Asker(
-            connect, Bundles(), CLOCK, unanswered=lambda _, why: Unavailable("bench.lost", why.message)
+        self._asker: RpcClient[Pieces, memoryview, None, bytes] = RpcClient(
+            connect, BatchCodec(), CLOCK, unanswered=lambda _, why: Unavailable("bench.lost", why.message)
         )
         _ = tasks.spawn(self._asker.run(tasks), name="run")
 
@@ -262,7 +262,7 @@ class Bare:
     """A gRPC stream and nothing else: a message there, a message back, in order."""
 
     def __init__(self, channels: Channels, tasks: Tasks) -> None:
-        self._call: Any = channels.to(THERE, Lane.BULK).stream_stream("/bench.Bare/Bare")()
+        self._call: Any = channels.to(THERE, ChannelKind.BULK).stream_stream("/bench.Bare/Bare")()
         self._waiting: asyncio.Queue[asyncio.Future[None]] = asyncio.Queue()
         self._writing = asyncio.Lock()
         _ = tasks.spawn(self._read(), name="read")

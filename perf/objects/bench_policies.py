@@ -15,12 +15,12 @@ import time
 import timeit
 from collections.abc import Iterator
 
-from dwd.access.actions import Action
-from dwd.access.decide import BucketRules, Request, decide
-from dwd.access.document import read_policy
-from dwd.access.facts import RequestFacts, context_of
-from dwd.access.principals import Principal
 from dwd.base.work import finish
+from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.facts import RequestFacts, context_of
+from dwd.objects.access.principals import Principal
 
 STATEMENTS = 100
 TIMES = 2_000

@@ -23,7 +23,7 @@ from pathlib import Path
 import structlog
 from rich.console import Console
 
-from dwd.admin.rpc.status import resident_bytes
+from dwd.api.admin.rpc.status import resident_bytes
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import ClusterId, GroupId, NodeId, ReplicaId
 from dwd.meta.codec import encode_envelope

@@ -24,9 +24,9 @@ from dwd.meta.local import LocalGroups
 from dwd.meta.proposer import Proposer
 from dwd.meta.router import Router
 from dwd.meta.rpc.peers import GrpcPeers
-from dwd.rpc.channels import Channels
+from dwd.net.pki import identity
+from dwd.net.rpc.channels import Channels
 from dwd.runtime.clock import SystemClock, SystemRng
-from dwd.security import identity
 from perf.harness.consensus_client import Worker
 
 SHARD = GroupId(1)

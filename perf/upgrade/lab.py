@@ -18,8 +18,8 @@ from dwctl.context import read_cluster
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwctl.session import as_document, cluster_status, connected
-from dwctl.upgrades.finding import upgrade_status
-from dwd.slo.core.objectives import RequestClass
+from dwctl.upgrades.discovery import upgrade_status
+from dwd.base.slo.objectives import RequestClass
 from perf.harness.cluster import DWCTL, Cluster, dwctl
 from perf.upgrade import wheels
 from perf.upgrade.traffic import Traffic

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.cmdline.running import UsageError
+from dwctl.cmdline.dispatch import UsageError
 from dwd.base.errors import DwError
 from tests.cli.samples import Waited
 

@@ -9,7 +9,7 @@ from functools import cache
 from typing import Any
 
 from dwctl.cmdline import effects, tree
-from dwctl.commands.settings.tier import TIER_SETTING
+from dwctl.commands.cluster.settings.tier import TIER_SETTING
 from tests.cli.samples import ID, NOW_MS, SampleNode
 from tests.cli.stage import examples, has, root, verbs
 

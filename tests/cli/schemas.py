@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from dwctl.forms import SCHEMA_VERSION
+from dwd.api.rest.core.operations import REFERENCE
+from dwd.api.rest.rpc.schemas import schemas
 from dwd.base.documents import as_document
-from dwd.rest.core.operations import REFERENCE
-from dwd.rest.rpc.schemas import schemas
 
 FILE = Path(__file__).parents[2] / "docs" / "schemas" / "dwctl.json"
 DEFINITIONS = "#/$defs/"

@@ -23,8 +23,8 @@ from dwctl.cmdline.pages import page_of
 from dwctl.files import write_whole
 from dwctl.main import command_tree
 from dwd.base.ids import ClusterId
+from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority
 from tests.cli.samples import NOW_MS, SampleNode, Waited
 
 

@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import Browser, expect
 
-from dwd.console.pages.table import PAGES
+from dwd.api.console.pages.table import PAGES
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY, stage
 from tests.console.visitor import Visitor, crawl, page_at

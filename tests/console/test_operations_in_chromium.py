@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Dialog, Page, expect
 
-from dwd.console.formats import url
+from dwd.api.console.formats import url
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.integration.clients import content
 from tests.integration.federation import Federation, federation

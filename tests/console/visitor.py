@@ -12,9 +12,9 @@ from http.client import HTTPConnection, HTTPMessage, HTTPResponse
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from dwd.console.page import Page
-from dwd.console.pages.table import PAGES
-from dwd.rest.core.routing import Template
+from dwd.api.console.page import Page
+from dwd.api.console.pages.table import PAGES
+from dwd.api.rest.core.routing import Template
 
 ANSWER_SECONDS = 60.0
 

@@ -9,12 +9,12 @@ from typing import Any
 
 from dwd.base import wire
 from dwd.base.errors import Busy, DwError, Unavailable
-from dwd.rpc.exchange.asker import Asker
-from dwd.rpc.exchange.carrier import Carrier, Opened
-from dwd.rpc.exchange.core.asking import Asked, AskLimits
-from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.core.serving import Call, ServeLimits
-from dwd.rpc.exchange.server import Served
+from dwd.net.rpc.exchange.carrier import Carrier, Opened
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
+from dwd.net.rpc.exchange.core.server import Call, ServerLimits
+from dwd.net.rpc.exchange.server import ServerStream
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.tasks import Tasks
 
@@ -46,17 +46,17 @@ class Answers:
 class Service:
     """Serves streams; `gate` lets go what was held."""
 
-    def __init__(self, limits: ServeLimits | None = None, *, stall_seconds: float = 30.0) -> None:
+    def __init__(self, limits: ServerLimits | None = None, *, stall_seconds: float = 30.0) -> None:
         self._limits, self._stall_seconds = limits, stall_seconds
         self.gate: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.started = 0
         self.messages = 0
-        self.streams: list[Served[memoryview, Pieces, bytes]] = []
+        self.streams: list[ServerStream[memoryview, Pieces, bytes]] = []
         self.ended: list[BaseException | None] = []
 
     async def serve(self, carrier: Carrier[bytes]) -> None:
-        stream: Served[memoryview, Pieces, bytes] = Served(
-            carrier, Bundles(), Answers(), self._handle, limits=self._limits, stall_seconds=self._stall_seconds
+        stream: ServerStream[memoryview, Pieces, bytes] = ServerStream(
+            carrier, BatchCodec(), Answers(), self._handle, limits=self._limits, stall_seconds=self._stall_seconds
         )
         self.streams.append(stream)
         reason: BaseException | None = None
@@ -69,7 +69,7 @@ class Service:
         finally:
             self.ended.append(reason)
 
-    def _handle(self, calls: Sequence[Call[memoryview]], stream: Served[Any, Any, Any]) -> None:
+    def _handle(self, calls: Sequence[Call[memoryview]], stream: ServerStream[Any, Any, Any]) -> None:
         self.started += len(calls)
         self.messages += 1
         for call in calls:
@@ -86,19 +86,19 @@ class Service:
 
 
 Tag = str
-Peer = Asker[Pieces, memoryview, Tag, bytes]
+Peer = RpcClient[Pieces, memoryview, Tag, bytes]
 
 
-def unanswered(asked: Asked[Any, Tag, Any], why: DwError) -> DwError:
+def unanswered(asked: Pending[Any, Tag, Any], why: DwError) -> DwError:
     return Unavailable("test.unanswered", f"{asked.tag}: {why.message}", sent=asked.sent, why=why.code)
 
 
 @asynccontextmanager
 async def asking(
-    connect: Callable[[], Opened[Any]], limits: AskLimits | None = None, **more: Any
+    connect: Callable[[], Opened[Any]], limits: ClientLimits | None = None, **more: Any
 ) -> AsyncIterator[Peer]:
     async with Tasks("test", _failed) as tasks:
-        peer: Peer = Asker(connect, Bundles(), SystemClock(), unanswered=unanswered, limits=limits, **more)
+        peer: Peer = RpcClient(connect, BatchCodec(), SystemClock(), unanswered=unanswered, limits=limits, **more)
         _ = tasks.spawn(peer.run(tasks), name="run")
         yield peer
 

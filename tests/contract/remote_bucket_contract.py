@@ -16,9 +16,9 @@ import pytest
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.objects.core.etags import composite_etag
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteReader
 from dwd.objects.values import Checksum, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
-from dwd.s3client.ports import MayDropTags, RemoteBucket, RemoteReader
 
 PART_BYTES = 5 * 1024 * 1024
 STRANGE_KEYS = (

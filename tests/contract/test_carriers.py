@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, DwError, Unavailable
-from dwd.rpc.exchange.carrier import Carrier
+from dwd.net.rpc.exchange.carrier import Carrier
 from tests.contract.wires import WIRES, Wire, bounded
-from tests.twins.windows import fix_windows
+from tests.fakes.windows import fix_windows
 
 BIG = os.urandom(3_000_000)
 

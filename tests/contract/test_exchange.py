@@ -11,14 +11,14 @@ import pytest
 
 from dwd.base.errors import Busy, DeadlineExceeded, DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.rpc.exchange.carrier import Opened
-from dwd.rpc.exchange.core.asking import AskLimits
-from dwd.rpc.exchange.core.bundles import Bundles
-from dwd.rpc.exchange.core.serving import ServeLimits
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.core.batches import BatchCodec
+from dwd.net.rpc.exchange.core.client import ClientLimits
+from dwd.net.rpc.exchange.core.server import ServerLimits
 from tests.contract.exchanging import ANSWER, HOLD, NEVER, RAISE, Service, ask, asking, request, soon
 from tests.contract.wires import WIRES, bounded
-from tests.twins.waiting import until
-from tests.twins.windows import fix_windows
+from tests.fakes.waiting import until
+from tests.fakes.windows import fix_windows
 
 
 @pytest.fixture(params=list(WIRES))
@@ -68,7 +68,7 @@ async def test_a_request_fails_when_its_deadline_passes_and_the_stream_goes_on(m
 @bounded
 async def test_who_was_sent_and_who_was_not_is_told_apart_when_the_stream_breaks(make: Any) -> None:
     service = Service()
-    limits = AskLimits(window_bytes=1_000)
+    limits = ClientLimits(window_bytes=1_000)
     async with asking(await make(service), limits) as peer:
         sent, unsent = ask(peer, HOLD, 990), ask(peer, HOLD, 990)
         await until(lambda: service.started == 1)
@@ -84,7 +84,7 @@ async def test_who_was_sent_and_who_was_not_is_told_apart_when_the_stream_breaks
 @bounded
 async def test_requests_wait_when_the_window_is_full_and_are_refused_when_too_many_wait(make: Any) -> None:
     service = Service()
-    limits = AskLimits(window_bytes=1_000, waiting_max=10)
+    limits = ClientLimits(window_bytes=1_000, waiting_max=10)
     async with asking(await make(service), limits) as peer:
         asked = [ask(peer, HOLD, 300) for _ in range(10)]
         with pytest.raises(Busy):
@@ -149,7 +149,7 @@ async def test_a_failed_request_is_refused_and_the_others_are_answered(make: Any
 
 @bounded
 async def test_too_many_requests_are_refused_when_a_peer_exceeds_what_it_may(make: Any) -> None:
-    service = Service(ServeLimits(requests_max=5))
+    service = Service(ServerLimits(requests_max=5))
     async with asking(await make(service)) as peer:
         asked = [ask(peer, HOLD) for _ in range(8)]
         await until(lambda: sum(answer.done() for answer in asked) == 3)
@@ -159,7 +159,7 @@ async def test_too_many_requests_are_refused_when_a_peer_exceeds_what_it_may(mak
 
 @bounded
 async def test_no_more_is_carried_out_than_there_is_room_for_when_answers_are_large(make: Any) -> None:
-    service = Service(ServeLimits(window_bytes=3_000))
+    service = Service(ServerLimits(window_bytes=3_000))
     async with asking(await make(service)) as peer:
         asked = [ask(peer, HOLD, 1_000) for _ in range(20)]
         await until(lambda: service.started == 2)
@@ -174,7 +174,7 @@ async def test_no_more_is_carried_out_than_there_is_room_for_when_answers_are_la
 @bounded
 async def test_nothing_more_is_read_from_a_peer_that_does_not_read_its_answers(make: Any) -> None:
     """It writes for ever and takes nothing: what it can make the node hold is bounded, and the stream ends."""
-    service = Service(ServeLimits(window_bytes=2_000_000), stall_seconds=0.5)
+    service = Service(ServerLimits(window_bytes=2_000_000), stall_seconds=0.5)
     carrier = (await make(service))()
 
     peak = written = 0
@@ -183,7 +183,7 @@ async def test_nothing_more_is_read_from_a_peer_that_does_not_read_its_answers(m
         nonlocal written
         with contextlib.suppress(DwError):
             for number in range(1_000_000):
-                await carrier.write(Bundles().join([(number, request(ANSWER, 100_000, 10_000))]))
+                await carrier.write(BatchCodec().join([(number, request(ANSWER, 100_000, 10_000))]))
                 written += 1
 
     writing = asyncio.ensure_future(write())  # noqa: TID251 - ends below
@@ -209,7 +209,7 @@ async def test_a_peer_is_left_when_it_takes_no_requests(make: Any) -> None:
         await release.wait()
 
     service.serve = deaf  # type: ignore[method-assign]
-    limits = AskLimits(window_bytes=1 << 40, queued_bytes_max=1 << 40)
+    limits = ClientLimits(window_bytes=1 << 40, queued_bytes_max=1 << 40)
     async with asking(await make(service), limits, stall_seconds=0.3) as peer:
         asked = [ask(peer, NEVER, more=2_000_000) for _ in range(100)]
         await until(lambda: peer.ended)
@@ -224,7 +224,7 @@ async def test_a_peer_is_left_when_it_takes_no_requests(make: Any) -> None:
 @bounded
 async def test_the_stream_ends_when_the_peer_answers_more_than_it_was_asked_for(make: Any) -> None:
     service = Service()
-    async with asking(await make(service), AskLimits(answer_slack_bytes=10)) as peer:
+    async with asking(await make(service), ClientLimits(answer_slack_bytes=10)) as peer:
         greedy = peer.ask(request(ANSWER, 1_000), size=5, answer_bytes=100, deadline=soon(), tag="greedy")
         with pytest.raises(Unavailable) as told:
             await greedy

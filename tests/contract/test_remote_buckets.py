@@ -6,17 +6,17 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.credentials import FixedCredentials
+from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.server import Server
+from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.runtime.clock import SystemClock, SystemRng
-from dwd.s3client.bucket import HttpBucket
-from dwd.s3client.core.places import Place
-from dwd.s3client.core.requests import Keys
-from dwd.s3client.credentials import FixedCredentials
-from dwd.s3client.ports import RemoteBucket
-from dwd.s3client.server import Server
-from dwd.transfer.own_bucket import OwnBucket
 from tests.contract.remote_bucket_contract import RemoteBucketContract
-from tests.twins.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
-from tests.twins.memory_objects import MemoryObjects
+from tests.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.fakes.memory_objects import MemoryObjects
 
 
 class TestHttpBucket(RemoteBucketContract):
@@ -25,7 +25,7 @@ class TestHttpBucket(RemoteBucketContract):
         async with gateway() as running, Server(clock=SystemClock(), rng=SystemRng()) as server:
             await running.objects.create_bucket(ALICE, "bkt", deadline=SystemClock().monotonic() + 10)
             keys = FixedCredentials(Keys(access_key=ACCESS_KEY, secret_key=SECRET_KEY))
-            yield HttpBucket(server, keys, Place(endpoint=f"http://127.0.0.1:{running.port}"), "bkt")
+            yield HttpBucket(server, keys, ServerAddress(endpoint=f"http://127.0.0.1:{running.port}"), "bkt")
 
 
 class TestOwnBucket(RemoteBucketContract):

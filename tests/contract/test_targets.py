@@ -9,17 +9,17 @@ import pytest
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.ids import stamp_of
-from dwd.dr.repository.reader import Reader
-from dwd.dr.repository.repository import open_repository
-from dwd.dr.repository.targets import directory
-from dwd.dr.repository.targets.locations import open_target
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import open_repository
+from dwd.features.backup.repository.targets import directory
+from dwd.features.backup.repository.targets.locations import open_target
 from dwd.meta.core.control.commands import CreateUser
 from dwd.runtime.clock import SystemClock
-from tests.twins.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
-from tests.twins.lying_target import LyingTarget
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import object_node
-from tests.twins.saved import IDENTITY, back_up, contents, new_writer, version
+from tests.fakes.backup_data import IDENTITY, back_up, contents, new_writer, version
+from tests.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.fakes.lying_target import LyingTarget
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import object_node
 
 
 @asynccontextmanager

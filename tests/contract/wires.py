@@ -12,16 +12,16 @@ import grpc
 import pytest
 
 from dwd.base.ids import ClusterId, NodeId
-from dwd.rpc.bulk import dialer, listener
-from dwd.rpc.bulk.tickets import BulkMode
-from dwd.rpc.channels import Channels
-from dwd.rpc.exchange.carrier import Opened
-from dwd.rpc.exchange.grpc_carriers import GrpcServed
-from dwd.rpc.server import RpcServer
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.rpc.bulk import dialer, listener
+from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
+from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import Authority, create_authority
-from dwd.security.credentials import Credential, request_certificate
-from tests.twins.carriers import FaultyEnd, MemoryWire, Serve
+from tests.fakes.carriers import FaultyEnd, MemoryWire, Serve
 
 CLUSTER = ClusterId("c1" * 16)
 HERE, THERE = NodeId(1), NodeId(2)

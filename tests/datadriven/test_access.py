@@ -17,17 +17,17 @@ from pathlib import Path
 
 import pytest
 
-from dwd.access.acl import Canned, canned_acl
-from dwd.access.actions import actions_like
-from dwd.access.decide import BucketRules, ObjectRules, Request, decide
-from dwd.access.document import read_policy
-from dwd.access.facts import RequestFacts, context_of, existing_tags_said
-from dwd.access.ownership import Ownership
-from dwd.access.principals import Principal
-from dwd.access.public import PublicAccessBlock, is_public_policy
-from dwd.access.values import read_date
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
+from dwd.objects.access.acl import Canned, canned_acl
+from dwd.objects.access.actions import actions_like
+from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.facts import RequestFacts, context_of, existing_tags_said
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.principals import Principal
+from dwd.objects.access.public import PublicAccessBlock, is_public_policy
+from dwd.objects.access.values import read_date
 from tests.raft_harness.scenario import parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "access").glob("*.txt"))

@@ -16,16 +16,16 @@ from pathlib import Path
 import pytest
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId, Stamp
-from dwd.fleet.core.departure import Departure, plan_departure
-from dwd.fleet.core.facts import Facts, GroupFacts, Space
+from dwd.blocks.placement.core.movement import Load
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
+from dwd.cluster.decommission.core.departure import Departure, plan_departure
+from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, SettingRow
 from dwd.meta.core.membership import desired
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
-from dwd.placement.core.movement import Load
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.core.profiles import parse_profile
-from dwd.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration, Member, MemberRole
 from tests.raft_harness.scenario import parse, write
 from tests.unit.node.rows import node_row, topology
@@ -52,7 +52,7 @@ class Scenario:
         self.rows: dict[int, NodeRow] = {}
         self.views: list[DeviceView] = []
         self.unplaced: set[int] = set()
-        self.rooms: dict[DeviceId, int] = {}
+        self.budgets: dict[DeviceId, int] = {}
         self.loads: list[Load] = []
         self.groups: list[GroupFacts] = []
         self.settings: dict[str, str] = {}
@@ -75,7 +75,7 @@ class Scenario:
                         device=device, node=NodeId(number), zone=zone, rack="", weight=10, health=DeviceHealth.UP
                     )
                 )
-                self.rooms[device] = size(told["room"])
+                self.budgets[device] = size(told["room"])
 
     def do_load(self, *loads: str) -> None:
         for load in loads:
@@ -128,7 +128,7 @@ class Scenario:
     def do_room(self, node: str, room: str) -> None:
         for view in self.views:
             if view.node == int(node[1:]):
-                self.rooms[view.device] = size(room)
+                self.budgets[view.device] = size(room)
 
     def do_pin(self, group: str, *nodes: str) -> None:
         number = GroupId(int(group))
@@ -161,7 +161,7 @@ class Scenario:
             devices=tuple(self.views),
             layout=layout,
             groups=tuple(self.groups),
-            spaces={device: Space(free=room, total=2 * room) for device, room in self.rooms.items()},
+            spaces={device: Space(free=room, total=2 * room) for device, room in self.budgets.items()},
             loads=tuple(self.loads),
             held_blocks=blocks,
             held_bytes=held,

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.journal.segments import HEADER_BYTES
+
 from dwd.runtime.clock import SystemClock
 from perf.upgrade.wheels import TAGGED, export_commit, tagged_commit
 from tests.integration.clients import client_at, content

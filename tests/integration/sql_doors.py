@@ -17,7 +17,7 @@ from psycopg import pq
 from dwctl.context import read_cluster
 from dwctl.session import connected
 from dwd.base.errors import DwError
-from dwd.sql.core.errors import sqlstate
+from dwd.features.sql.core.errors import sqlstate
 from tests.integration.harness import COMMAND_SECONDS, Cluster, until
 
 Row = list[str | None]

@@ -23,6 +23,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
+from tests.fakes.proofs import proves
 from tests.integration.alert_watch import AlertWatch
 from tests.integration.clients import client_at
 from tests.integration.faulty import Faulty
@@ -31,7 +32,6 @@ from tests.integration.harness import Cluster, clock, flip, running, until
 from tests.integration.test_disks import used_bytes
 from tests.integration.test_state_hash import flip_row, scan
 from tests.testing_daemon import faulty_daemon
-from tests.twins.proofs import proves
 
 pytestmark = pytest.mark.campaign
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.evidence_packages import MANIFEST, TRAIL
+from dwd.base.formats.evidence_packages import MANIFEST, TRAIL
 from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, running, until
 

@@ -19,7 +19,7 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.ids import stamp_of
-from dwd.dr.restore.core.wish import time_of
+from dwd.features.backup.restore.core.spec import time_of
 from tests.integration.clients import SIZES, Anywhere, catch_up, client_at, content
 from tests.integration.harness import Cluster, clock, until
 

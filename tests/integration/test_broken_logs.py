@@ -28,7 +28,7 @@ FAILING_DAEMON = """
     import os, sys
     from pathlib import Path
     from dwd.base.errors import StorageFailed
-    from dwd.config.load import load
+    from dwd.node.config.load import load
     from dwd.node.main import run_daemon
     from dwd.runtime.os_files import OsFile
 

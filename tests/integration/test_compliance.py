@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
-from dwd.base.compliance import Framework
+from dwd.base.formats.compliance import Framework
 from tests.integration.clients import bucket, client_at
 from tests.integration.harness import Cluster, clock, until
 
@@ -31,7 +31,7 @@ OF_OTHER_PACKAGES = (
 
 
 def states(cluster: Cluster, *words: str) -> dict[str, dict[str, Any]]:
-    """Returns the checks of `dwd.compliance` itself, by id."""
+    """Returns the checks of `dwd.features.compliance.enforcement` itself, by id."""
     found = cluster.dwctl("compliance", *words).json["checks"]
     return {one["check"]: one for one in found if not one["check"].startswith(OF_OTHER_PACKAGES)}
 

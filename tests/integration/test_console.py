@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.console.pages.table import PAGES
+from dwd.api.console.pages.table import PAGES
 from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, until
 

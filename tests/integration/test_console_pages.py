@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from dwd.console.formats import url
-from dwd.console.pages.buckets import KEYS_PER_PAGE
+from dwd.api.console.formats import url
+from dwd.api.console.pages.buckets import KEYS_PER_PAGE
 from tests.console.visitor import Seen, Visitor
 from tests.integration.clients import bucket, catch_up, client_at, content
 from tests.integration.harness import Cluster, until

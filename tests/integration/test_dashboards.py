@@ -19,7 +19,7 @@ from urllib.request import urlopen
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from dwd.observability.history.local import STEP
+from dwd.features.metrics.local import STEP
 from tests.integration.clients import Load, catch_up, client_at
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import Cluster, until

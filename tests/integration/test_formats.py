@@ -23,7 +23,7 @@ from tests.integration.clients import client_at, content
 from tests.integration.harness import run, until
 from tests.integration.install import Node
 from tests.integration.upgrading import require_tag
-from tests.unit.upgrade.offline import samples
+from tests.unit.features.upgrade.offline import samples
 
 pytestmark = pytest.mark.campaign
 
@@ -63,12 +63,12 @@ def with_new_index(target: Path, version: int) -> Path:
     """Returns a copy of this tree that brings a format of the index with that active version."""
     shutil.copytree(ROOT / "dwd", target / "dwd")
     shutil.copy(samples.__file__, target / "samples.py")
-    with (target / "dwd/upgrade/offline/catalogue.py").open("a") as catalogue:
+    with (target / "dwd/features/upgrade/offline/catalogue.py").open("a") as catalogue:
         catalogue.write("import dataclasses, samples\n")
         catalogue.write(
             f"OFFLINE = Catalogue((*OFFLINE.migrations, dataclasses.replace(samples.ENDS, version={version})))\n"
         )
-    with (target / "dwd/devices/volumes/index.py").open("a") as index:
+    with (target / "dwd/blocks/devices/volumes/index.py").open("a") as index:
         index.write("FORMATS = (2, 3)\n")
     return target
 

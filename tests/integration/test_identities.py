@@ -14,7 +14,7 @@ from urllib.request import urlopen
 import botocore.auth
 import pytest
 
-from dwd.security import identity as identities
+from dwd.net.pki import identity as identities
 from dwd.testing.clock import SkewedClock
 from tests.integration.clients import catch_up, client_at, content
 from tests.integration.faulty import Faulty

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
+from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.integration.clients import Anywhere
 from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
-from tests.twins.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 PAGE = Path(__file__).parents[2] / "docs" / "migrating.md"
 BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)

@@ -13,7 +13,7 @@ import grpc
 
 from dwctl.client import CALL_SECONDS, channel_options, translate
 from dwctl.context import read_cluster
-from dwctl.papers import load_papers
+from dwctl.credentials import load_credentials
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
 from tests.integration.clients import catch_up
@@ -132,7 +132,7 @@ def test_revocation_is_in_force_within_five_seconds_on_every_node_for_what_is_op
 ) -> None:
     until("operators are known", lambda: cluster.dwctl("operator", "list").good().json["operators"])
     cluster.dwctl("bucket", "create", "open").good()
-    papers = load_papers(read_cluster(Path(add(cluster, "test-gone", "operator", tmp_path / "gone"))))
+    papers = load_credentials(read_cluster(Path(add(cluster, "test-gone", "operator", tmp_path / "gone"))))
     credentials = grpc.ssl_channel_credentials(papers.authority, papers.key, papers.certificate)
     uploads = [Upload(node["grpc"], credentials) for node in cluster.document["nodes"]]
     for upload in uploads:

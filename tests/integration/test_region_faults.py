@@ -12,7 +12,7 @@ import pytest
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from dwd.security import identity
+from dwd.net.pki import identity
 from tests.integration.clients import Load, content
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import clock, dwd, until

@@ -8,7 +8,7 @@ import pytest
 
 from dwctl.dev import cluster as dev
 from dwctl.dev.federation import start_relay
-from dwctl.dev.federation_plan import Wish, plan_federation
+from dwctl.dev.federation_plan import FederationSpec, plan_federation
 from dwctl.dev.layout import DevFolder, load_plan
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import until
@@ -31,7 +31,7 @@ def invitation(world: Federation, name: str) -> tuple[str, ...]:
 
 def test_a_region_joins_under_a_free_name_at_a_true_endpoint_and_is_ready_once_seeded(tmp_path: Path) -> None:
     world, folder = Federation(tmp_path, "eu,us", witness="", nodes=1), DevFolder(root=tmp_path)
-    plan_federation(folder, Wish(regions=("eu", "us"), witness="", nodes=1))
+    plan_federation(folder, FederationSpec(regions=("eu", "us"), witness="", nodes=1))
     try:
         start_relay(folder)
         for name in world.clusters:

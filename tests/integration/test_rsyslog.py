@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from dwd.siem.core.sinks import Receipt, Sink, SinkKind
-from dwd.siem.defaults import with_message_size
-from dwd.siem.delivery import deliver
+from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind
+from dwd.features.audit.siem.defaults import with_message_size
+from dwd.features.audit.siem.delivery import deliver
+from tests.fakes.audit_nodes import act
+from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.fakes.waiting import until
 from tests.s3.certificate import self_signed
-from tests.twins.memory_trail import MemoryTrail
-from tests.twins.trail_nodes import act
-from tests.twins.waiting import until
 
 pytestmark = pytest.mark.campaign
 RSYSLOGD = shutil.which("rsyslogd") or shutil.which("/usr/sbin/rsyslogd")
@@ -51,7 +51,7 @@ def tls(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Path, 
 
 @pytest.mark.parametrize("kind", [SinkKind.SYSLOG, SinkKind.CEF])
 async def test_each_record_is_one_whole_message(tls: tuple[Path, Path], tmp_path: Path, kind: SinkKind) -> None:
-    trail, port, log = MemoryTrail(), tmp_path / "port", tmp_path / "log"
+    trail, port, log = MemoryAuditLog(), tmp_path / "port", tmp_path / "log"
     trail.note(act(1, target='ü\n"k'))
     trail.note(act(2, user="user/ann", after="policy " * 3_000))
     for number in range(3, 201):

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from dwd.dr.runbooks.library import shipped
+from dwd.features.runbooks.library import shipped
 from tests.integration.clients import client_at
 from tests.integration.federation import federation
 from tests.integration.harness import Cluster, clock, run, until

@@ -17,13 +17,13 @@ from random import Random  # noqa: TID251 - contents, not decisions of the daemo
 
 import pytest
 
-from dwd.sql.core.statements import Statement
-from dwd.sql.guard.watch import inspect
+from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.guard.watch import inspect
+from tests.fakes import lying_files
 from tests.integration.harness import until
 from tests.integration.owasp import SECRET, Target, attacked
 from tests.integration.sql_doors import Door, Footprint, Grpc, Refused, ask, outcome, state_of
 from tests.sql_corpus.attacks import sample
-from tests.twins import lying_files
 
 pytestmark = pytest.mark.campaign
 

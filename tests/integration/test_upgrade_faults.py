@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dwd.upgrade.core.values import Stage
+from dwd.features.upgrade.core.values import Stage
 from perf.upgrade.lab import Lab
 from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
 from tests.integration.upgrading import (

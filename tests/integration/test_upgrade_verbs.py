@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from dwd.base.releases import THIS, THIS_SERIES
-from dwd.upgrade.core.preflight import Check
+from dwd.features.upgrade.core.preflight import Check
 from tests.integration.harness import Cluster
 
 PATCH = f"{THIS.series}.{THIS.patch + 1}"

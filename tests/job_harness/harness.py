@@ -13,13 +13,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.ids import NodeId
-from dwd.jobs.kinds import JobKind
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.job_commands import LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.jobs.kinds import JobKind
+from tests.fakes.job_cluster import OPTIONS, JobCluster, JobNode
+from tests.fakes.virtual_time import run_mortally
 from tests.sampling import sample
-from tests.twins.job_cluster import OPTIONS, JobCluster, JobNode
-from tests.twins.virtual_time import run_mortally
 
 HARMS = ("kill before", "kill after", "pause before", "pause after")
 PAUSE_SECONDS = 60.0

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from dwd.dr.repository.targets.directory import DirectoryTarget
-from dwd.jobs.leased import LeasedJob
-from dwd.jobs.runner import JobRunner
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.meta.client import MetaClient
-from tests.twins.dr_node import DrNode
+from dwd.meta.jobs.leased import LeasedJob
+from dwd.meta.jobs.runner import JobRunner
+from tests.fakes.dr_node import DrNode
 
 _RUNNING: ContextVar[tuple[LeasedJob, Any] | None] = ContextVar("running", default=None)
 
@@ -57,7 +57,7 @@ def kill_at_each_change(patch: pytest.MonkeyPatch, node: DrNode, kind: str) -> s
     real_run = JobRunner._run
     patch.setattr(JobRunner, "_run", run)
     patch.setattr(JobRunner, "_body", body)
-    patch.setattr("dwd.jobs.core.spread.TURN_SECONDS", 0)
+    patch.setattr("dwd.meta.jobs.core.spread.TURN_SECONDS", 0)
     intercept(MetaClient, "control", _name)
     intercept(MetaClient, "shard", lambda _, command: _name(command))
     for method in ("put", "delete", "hold"):

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from dwd.kubernetes.api import PodApi
+from dwd.features.upgrade.kubernetes.api import PodApi
 from tests.kubernetes.control_plane import CHART, ControlPlane, eventually
 from tests.kubernetes.kubelet import Kubelet, is_ready
 

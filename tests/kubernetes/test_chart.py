@@ -16,9 +16,9 @@ from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store
 
 from dwd.base.version import VERSION
-from dwd.config.load import load
-from dwd.kubernetes.core import examining
-from dwd.kubernetes.core.objects import DAEMON, PREPARE
+from dwd.features.upgrade.kubernetes.core import release_check
+from dwd.features.upgrade.kubernetes.core.objects import DAEMON, PREPARE
+from dwd.node.config.load import load
 from tests.kubernetes.control_plane import CHART, PROGRAMS, Refused, needs
 
 EVERY_VALUE = ("--values", str(Path(__file__).with_name("every-value.yaml")))
@@ -66,7 +66,7 @@ def test_the_daemon_takes_the_settings_of_the_chart(words, tmp_path):
     env = {one["name"]: one.get("value", "dwd-0").replace("$(DWD_NODE_NAME)", "dwd-0") for one in daemon["env"]}
     settings = load(tmp_path / "dwd.toml", env)
     assert (prepare["name"], daemon["name"]) == (PREPARE, DAEMON)
-    assert f"--config={examining.CONFIG}" in prepare["command"]
+    assert f"--config={release_check.CONFIG}" in prepare["command"]
     assert str(settings.advertise) == "dwd-0.dwd-nodes.default.svc.cluster.local:7400"
     assert {address.port for address in settings.bound.values()} == {one["containerPort"] for one in daemon["ports"]}
     assert pod["terminationGracePeriodSeconds"] > settings.stop.notice_seconds + settings.stop.drain_seconds

@@ -12,9 +12,9 @@ import pytest
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.releases import Release
-from dwd.kubernetes.core import examining
-from dwd.kubernetes.core.objects import Resource
-from dwd.kubernetes.switcher import KubernetesSwitcher
+from dwd.features.upgrade.kubernetes.core import release_check
+from dwd.features.upgrade.kubernetes.core.objects import Resource
+from dwd.features.upgrade.kubernetes.switcher import KubernetesSwitcher
 from dwd.runtime.clock import SystemClock
 from tests.kubernetes.control_plane import PROGRAMS, ControlPlane, eventually, needs
 from tests.kubernetes.installed import Installed, installed
@@ -136,7 +136,7 @@ async def test_the_pods_may_change_nothing_but_their_release(chart):
         with pytest.raises(InvalidArgument, match="may change only the release"):
             await api.patch(Resource.STATEFUL_SET, "dwd", changes)
     for changes in ({"image": "intruder:1.1.0"}, {"envFrom": [{"secretRef": {"name": "dwd-authority"}}]}, {"env": []}):
-        patch = examining.addition(await api.get(Resource.POD, "dwd-0"), f"dwd:{NEW}")
+        patch = release_check.addition(await api.get(Resource.POD, "dwd-0"), f"dwd:{NEW}")
         patch["spec"]["ephemeralContainers"][0].update(changes)
         with pytest.raises(DwError, match="may add only a container of its own image"):
             await api.patch(Resource.EPHEMERAL_CONTAINERS, "dwd-0", patch)

@@ -6,16 +6,16 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import TypeVar
 
-from dwd.base.audit.acts import encode_act
+from dwd.base.formats.audit.events import encode_event
 from dwd.base.ids import GroupId, NodeId, group_kind
 from dwd.meta.core.apply import Command
+from dwd.meta.core.audit.commands import AppendActs
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject
-from dwd.meta.core.trail.commands import AppendActs
-from tests.twins.meta_group import block
-from tests.twins.trail_nodes import act
-from tests.twins.virtual_time import SeededRng
+from tests.fakes.audit_nodes import act
+from tests.fakes.meta_group import block
+from tests.fakes.virtual_time import SeededRng
 
 A = TypeVar("A")
 
@@ -52,7 +52,7 @@ def _of_a_shard(rng: SeededRng, number: int) -> Command:
 
 
 def _of_the_trail(rng: SeededRng, number: int) -> Command:
-    acts = tuple(encode_act(act(number)) for _ in range(1 + rng.below(3)))
+    acts = tuple(encode_event(act(number)) for _ in range(1 + rng.below(3)))
     return AppendActs(node=NodeId(1), stream=1, number=number, acts=acts)
 
 

@@ -24,15 +24,15 @@ from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.core.versions import NEWEST, Versions
 from dwd.meta.store.databases import Databases, folder_of
+from dwd.meta.store.dry_run import dry_run_migrations
 from dwd.meta.store.machine import WALKING_MS
 from dwd.meta.store.meter import Meter
-from dwd.meta.store.rehearsal import rehearse
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
+from tests.fakes.meta_group import CLUSTER, SHARD
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, OBJECT_KEY, POISON_BYTES, POISONED, SIZES, binary
 from tests.migrations.subject import Subject
-from tests.twins.meta_group import CLUSTER, SHARD
 
 OBJECTS = 50
 BOTH = binary(SIZES, CAPITALS)
@@ -100,7 +100,7 @@ def test_rehearsal_rests_between_its_batches(shard: Subject, tmp_path: Path) -> 
     shard.machine.copy_snapshot(tmp_path / "copy")
     stop = threading.Event()
     with patch.object(stop, "wait") as rest:
-        done = rehearse(tmp_path / "copy", BOTH, NEXT, clock=SystemClock(), stop=stop)
+        done = dry_run_migrations(tmp_path / "copy", BOTH, NEXT, clock=SystemClock(), stop=stop)
     assert (done.rows, rest.call_count) == (2 * OBJECTS, 5)
     assert all(call.args[0] > 0 for call in rest.call_args_list)
 
@@ -241,7 +241,7 @@ def test_declaration_is_refused_when_it_contradicts_itself(change: dict[str, Any
 def test_rehearsal_counts_rows_or_names_the_fault_and_can_be_stopped(shard: Subject, tmp_path: Path) -> None:
     def rehearsed(known: Versions, stop: threading.Event) -> Any:
         group.machine.copy_snapshot(tmp_path / "copy")
-        return rehearse(tmp_path / "copy", known, NEXT, clock=SystemClock(), stop=stop)
+        return dry_run_migrations(tmp_path / "copy", known, NEXT, clock=SystemClock(), stop=stop)
 
     with shard.killed(tmp_path / "g") as group:
         group.send(put("k41", POISON_BYTES))

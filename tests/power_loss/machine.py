@@ -18,9 +18,9 @@ from dwctl.dev import processes
 from dwctl.dev.cluster import is_ready, write_cluster
 from dwctl.dev.layout import DevFolder, Plan, load_plan
 from dwd.base.clock import Rng
-from dwd.journal.recovery import Recovery
 from dwd.raft.log.bounds import parse_segment_name
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.journal.recovery import Recovery
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
 from tests.integration import forked

@@ -16,7 +16,7 @@ import pytest
 from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
-from dwd.gateway import native_crc64
+from dwd.api.s3 import native_crc64
 from dwd.objects.core import crc64
 from tests.s3.clients import Clients
 from tests.s3.streaming import streaming_put

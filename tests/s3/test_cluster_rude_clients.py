@@ -15,7 +15,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from dwd.gateway.options import GatewayOptions
+from dwd.api.s3.options import GatewayOptions
 from tests.integration.harness import until
 from tests.s3.clients import Clients
 

@@ -10,20 +10,20 @@ from typing import ClassVar
 
 import pytest
 
-from dwd.dr.repository.targets.s3 import S3Target
+from dwd.features.backup.repository.targets.s3 import S3Target
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.features import Feature
+from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.credentials import FixedCredentials
+from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.probe import MemoryFeatures
+from dwd.objects.s3client.server import Server
+from dwd.objects.transfer.lookup import matches
 from dwd.runtime.clock import SystemClock, SystemRng
-from dwd.s3client.bucket import HttpBucket
-from dwd.s3client.core.features import Feature
-from dwd.s3client.core.places import Place
-from dwd.s3client.core.requests import Keys
-from dwd.s3client.credentials import FixedCredentials
-from dwd.s3client.ports import RemoteBucket
-from dwd.s3client.probe import MemoryFeatures
-from dwd.s3client.server import Server
-from dwd.transfer.finding import matches
 from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
+from tests.fakes.two_sides import fill
 from tests.s3.second_servers import SERVERS, SecondServer
-from tests.twins.two_sides import fill
 
 FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")
 """A server that keeps objects in directories has no empty or dotted parts of a path, and no bytes in a directory."""
@@ -48,7 +48,7 @@ class OnSecondServer(RemoteBucketContract):
         second.client().create_bucket(Bucket=name)
         keys = FixedCredentials(Keys(access_key=second.access_key, secret_key=second.secret_key))
         async with Server(clock=SystemClock(), rng=SystemRng()) as server:
-            yield HttpBucket(server, keys, Place(endpoint=second.endpoint), name, MemoryFeatures())
+            yield HttpBucket(server, keys, ServerAddress(endpoint=second.endpoint), name, MemoryFeatures())
 
     async def test_probe_finds_the_features_and_leaves_nothing(self, bucket: HttpBucket) -> None:
         assert await bucket.features("a/") == self.supports

@@ -14,8 +14,8 @@ from pathlib import Path
 from random import Random  # noqa: TID251 - contents, not decisions of the daemon
 from urllib.parse import quote, quote_plus
 
-from dwd.sql.core.findings import Technique
-from dwd.sql.core.statements import Statement
+from dwd.features.sql.core.findings import Technique
+from dwd.features.sql.core.statements import Statement
 from tests.sql_corpus.ordinary import with_value
 
 # How the value ends, its quote, and the query that it is pasted into.

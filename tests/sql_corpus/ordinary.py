@@ -11,7 +11,7 @@ from pathlib import Path
 from random import Random  # noqa: TID251 - contents, not decisions of the daemon
 from urllib.parse import quote, quote_plus
 
-from dwd.sql.core.statements import Statement
+from dwd.features.sql.core.statements import Statement
 
 HERE = Path(__file__).parent
 DOCS = HERE.parent.parent / "docs"

@@ -13,7 +13,7 @@ from typing import Any
 
 import duckdb
 
-from dwd.sql.postgres.core.types import BY_NAME, BY_OID, TEXT
+from dwd.features.sql.postgres.core.types import BY_NAME, BY_OID, TEXT
 
 TABLE = r"""
 CREATE TABLE t (

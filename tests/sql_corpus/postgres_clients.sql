@@ -1,5 +1,5 @@
 -- What programs and drivers ask a server, written after their sources and logs. Each statement follows a line that
--- names it and says how many rows it has over the catalogue of tests/unit/sql/postgres/test_dialect.py.
+-- names it and says how many rows it has over the catalogue of tests/unit/features/sql/postgres/test_dialect.py.
 
 -- dbeaver: session, 1
 SELECT current_schema(),session_user;

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from dwd.sql.core.statements import Statement
-from dwd.sql.guard.watch import inspect
+from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.guard.watch import inspect
 from tests.sql_corpus import sqlmap
 from tests.sql_corpus.attacks import attacks
 from tests.sql_corpus.ordinary import statements

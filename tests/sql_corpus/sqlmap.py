@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random  # noqa: TID251 - contents, not decisions of the daemon
 from xml.etree.ElementTree import Element, parse
 
-from dwd.sql.core.statements import Statement
+from dwd.features.sql.core.statements import Statement
 from tests.sql_corpus.ordinary import with_value
 
 _ANY_CLAUSE = "0"

@@ -12,9 +12,9 @@ from grafana_foundation_sdk.models import common as looks
 from grafana_foundation_sdk.models import dashboard as models
 from grafana_foundation_sdk.models import units
 
-from dwd.observability.history import catalogue
-from dwd.observability.history.promql import promql
-from dwd.observability.history.query import Match, Matcher, Query, Read
+from dwd.features.metrics import catalogue
+from dwd.features.metrics.promql import promql
+from dwd.runtime.observability.query import Match, Matcher, Query, Read
 from tools.dashboards.parts import SHARE, Board, Line, Look, Panel
 
 COLUMNS = 24

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from enum import Enum
 
-from dwd.observability.history import catalogue
-from dwd.observability.history.query import Combine, Match, Matcher, Query, Read
+from dwd.features.metrics import catalogue
+from dwd.runtime.observability.query import Combine, Match, Matcher, Query, Read
 
 SHARE = "share"
 """The unit of a value from 0 to 1."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.observability.history.query import Combine, Read
+from dwd.runtime.observability.query import Combine, Read
 from tools.dashboards.parts import ANY_IS_BAD, ANY_IS_WORRYING, SHARE, Board, Look, line, number, panel
 
 MAX = Combine.MAX

@@ -13,8 +13,8 @@ import tempfile
 from pathlib import Path
 
 from dwd.base.releases import THIS
-from dwd.security.signing_keys import read_signing_key
-from dwd.slots.artefact import pack
+from dwd.features.upgrade.slots.artefact import pack
+from dwd.net.keys.signing_keys import read_signing_key
 from tools.release import wheels
 
 SUMS = "SHA256SUMS"

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 
 from packageurl import PackageURL
 
-from dwd.advisories.core.sbom import sbom
-from dwd.advisories.inventory import installed
+from dwd.features.vulnerabilities.core.sbom import sbom
+from dwd.features.vulnerabilities.inventory import installed
 from dwd.runtime.clock import SystemClock
 
 QUERY = ("/usr/bin/dpkg-query", "--show", "--showformat=${db:Status-Status} ${Package} ${Version} ${Architecture}\n")

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from dwd.base.releases import THIS
-from dwd.slots import environment
+from dwd.features.upgrade.slots import environment
 
 ROOT = Path(__file__).resolve().parents[2]
 WHEEL = f"dwd-{THIS}-py3-none-any.whl"

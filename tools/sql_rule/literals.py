@@ -20,11 +20,16 @@ TRUSTED = frozenset(
 )
 """What these functions return may stand in SQL, whatever they are given."""
 FOREIGN = {
-    "dwd.sql.worker.answering": {"compiled.text"},  # the caller's own statement, which the guard has checked
-    "dwd.sql.worker.tables.constants": {"printed"},  # an expression of that statement, as DuckDB prints it
-    "dwd.sql.worker.syntax.inference": {"probe"},  # the same, checked again by the guard and only bound
-    "dwd.sql.postgres.core.splitting": {"table", "columns"},  # parts of the caller's COPY, before the guard's check
-    "dwd.sql.worker.postgres.placeholders": {"uses"},  # the names of the caller's parameters, before that check
+    "dwd.features.sql.worker.executor": {"compiled.text"},  # the caller's own statement, which the guard has checked
+    "dwd.features.sql.worker.tables.constants": {"printed"},  # an expression of that statement, as DuckDB prints it
+    "dwd.features.sql.worker.syntax.inference": {"probe"},  # the same, checked again by the guard and only bound
+    "dwd.features.sql.postgres.core.splitter": {
+        "table",
+        "columns",
+    },  # parts of the caller's COPY, before the guard's check
+    "dwd.features.sql.worker.postgres.placeholders": {
+        "uses"
+    },  # the names of the caller's parameters, before that check
 }
 """SQL that is not ours, by the module that runs it. Nothing but literals may be added to it."""
 _REARRANGING = frozenset(

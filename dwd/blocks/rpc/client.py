@@ -25,19 +25,19 @@ from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 from dwd.base.ids import BlockId, DeviceId, NodeId, hex_id
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.units import KIB, MIB
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc import wire
-from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.devices.volumes.fragment import FragmentKey
-from dwd.observability import tracing
-from dwd.rpc.bulk.dialer import BulkDialer
-from dwd.rpc.channels import Channels, Lane
-from dwd.rpc.exchange.asker import Asker
-from dwd.rpc.exchange.carrier import Opened
-from dwd.rpc.exchange.core.asking import Asked, AskLimits
-from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.links import Links
+from dwd.net.rpc.bulk.dialer import BulkDialer
+from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
+from dwd.net.rpc.exchange.links import Links
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 INFLIGHT_BYTES_MAX = 64 * MIB
@@ -46,7 +46,7 @@ BACKGROUND_BYTES_MAX = 16 * MIB
 """The same for background work."""
 DEVICE_SHARE = 2
 """One device may have half of either, so that one that hangs does not hold up the others of its node."""
-STREAM_LIMITS = AskLimits(
+STREAM_LIMITS = ClientLimits(
     waiting_max=2_000,
     queued_bytes_max=INFLIGHT_BYTES_MAX + 4 * MIB,
     window_bytes=INFLIGHT_BYTES_MAX + 4 * MIB,
@@ -56,12 +56,12 @@ STREAM_LIMITS = AskLimits(
 EXCHANGE = f"/{wire.SERVICE}/Exchange"
 LANE = f"/{wire.SERVICE}/Lane"
 
-Stream: TypeAlias = Asker[Pieces, memoryview, None, Buffer]
+Stream: TypeAlias = RpcClient[Pieces, memoryview, None, Buffer]
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Way:
+class StreamSet:
     """The streams to one node that serve one kind of purpose, by number, and how many bytes may be on them."""
 
     small: int
@@ -69,8 +69,8 @@ class Way:
     bytes_max: int
 
 
-FOR_CLIENTS = Way(0, 1, INFLIGHT_BYTES_MAX)
-IN_BACKGROUND = Way(2, 3, BACKGROUND_BYTES_MAX)
+FOR_CLIENTS = StreamSet(0, 1, INFLIGHT_BYTES_MAX)
+IN_BACKGROUND = StreamSet(2, 3, BACKGROUND_BYTES_MAX)
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -80,8 +80,8 @@ class RemoteFragments:
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         self._channels, self._clock, self._dialer = channels, clock, dialer or BulkDialer(channels)
-        self._inflight: dict[tuple[NodeId, Way], ByteBudget] = {}
-        self._links: Links[Stream] = Links(channels, Lane.BULK, Tasks("blocks.remote", _failed), self._open)
+        self._inflight: dict[tuple[NodeId, StreamSet], ByteBudget] = {}
+        self._links: Links[Stream] = Links(channels, ChannelKind.BULK, Tasks("blocks.remote", _failed), self._open)
 
     def put(self, node: NodeId, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:
         request = wire.put_request(fragment, self._left_ms(deadline))
@@ -188,7 +188,7 @@ class RemoteFragments:
         lease = budget.take_now(size, line=device)
         return ask_in_turn() if lease is None else ask(lease)
 
-    def _budget(self, node: NodeId, way: Way) -> ByteBudget:
+    def _budget(self, node: NodeId, way: StreamSet) -> ByteBudget:
         budget = self._inflight.get((node, way))
         if budget is None:
             budget = self._inflight[node, way] = ByteBudget(
@@ -200,8 +200,8 @@ class RemoteFragments:
         def connect() -> Opened[Buffer]:
             return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire)
 
-        unanswered = partial(_unanswered, partial(self._channels.moved, node, Lane.BULK, channel))
-        stream: Stream = Asker(connect, Bundles(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
+        unanswered = partial(_unanswered, partial(self._channels.moved, node, ChannelKind.BULK, channel))
+        stream: Stream = RpcClient(connect, BatchCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
         return stream
 
     def _left_ms(self, deadline: float) -> int:
@@ -277,7 +277,7 @@ class _Answer(asyncio.Future[T]):
             self._traced.end(self.exception() or asked.result())
 
 
-def _unanswered(moved: Callable[[], bool], _: Asked[Pieces, None, Any], why: DwError) -> DwError:
+def _unanswered(moved: Callable[[], bool], _: Pending[Pieces, None, Any], why: DwError) -> DwError:
     if isinstance(why, DeadlineExceeded):
         return DeadlineExceeded("blocks.deadline", "the node did not answer in time")
     return Unavailable("blocks.node_lost", f"the stream to the node ended: {why.message}", rerouted=moved())

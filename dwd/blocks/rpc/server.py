@@ -27,16 +27,16 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
+from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
+from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.rpc import wire
-from dwd.devices.fragments import Fetched, Purpose, PutFragment
-from dwd.devices.service import LocalFragments
-from dwd.rpc.bulk.listener import BulkListener
-from dwd.rpc.exchange.carrier import Carrier
-from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.core.serving import Call, ServeLimits
-from dwd.rpc.exchange.grpc_carriers import GrpcServed
-from dwd.rpc.exchange.server import Served
-from dwd.rpc.server import RpcServer
+from dwd.net.rpc.bulk.listener import BulkListener
+from dwd.net.rpc.exchange.carrier import Carrier
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.server import Call, ServerLimits
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
+from dwd.net.rpc.exchange.server import ServerStream
+from dwd.net.rpc.server import RpcServer
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
@@ -45,17 +45,17 @@ RECEIVED_BYTES_MAX = 192 * MIB
 """Requests of clients being carried out, of all peers; past it they get Busy."""
 BACKGROUND_BYTES_MAX = 32 * MIB
 """Fragments of repair being written, of all peers; past it their streams are not read on."""
-STREAM_LIMITS = ServeLimits(requests_max=2_048, window_bytes=64 * MIB)
+STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)
 """Of one stream: requests being carried out, and answers being made or waiting to be sent."""
 
 Request: TypeAlias = Call[memoryview]
-Stream: TypeAlias = Served[memoryview, Pieces, Buffer]
+Stream: TypeAlias = ServerStream[memoryview, Pieces, Buffer]
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 class FragmentServer:
-    def __init__(self, local: LocalFragments, clock: Clock, *, limits: ServeLimits = STREAM_LIMITS) -> None:
+    def __init__(self, local: LocalFragments, clock: Clock, *, limits: ServerLimits = STREAM_LIMITS) -> None:
         self.local, self.clock, self._limits = local, clock, limits
         self._received_bytes = 0
         self.background = ByteBudget(clock, BACKGROUND_BYTES_MAX, name="fragments of repair")
@@ -75,7 +75,7 @@ class FragmentServer:
         """Serve one stream until it ends. Raises what it broke by."""
         async with Tasks("blocks.exchange", _failed) as tasks:
             requests = _Requests(self, tasks)
-            await Served(carrier, Bundles(), requests, requests.handle, limits=self._limits).run(tasks)
+            await ServerStream(carrier, BatchCodec(), requests, requests.handle, limits=self._limits).run(tasks)
 
     async def answer(self, request: wire.Request, size: int) -> Pieces:
         """Carry out one request of `size` bytes. Raises DwError, struct.error (it is cut short)."""

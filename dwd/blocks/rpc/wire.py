@@ -3,8 +3,8 @@
 Service dwd.blocks.v1.Fragments, identity serializers:
 
     Exchange   stream  bundles of requests -> bundles of responses, in any order
-    Lane       stream  offers a bulk lane (dwd.rpc.bulk), which then carries the same
-    bundle     entries, as dwd.rpc.exchange.core.bundles has them, each a request or a response
+    Lane       stream  offers a bulk lane (dwd.net.rpc.bulk), which then carries the same
+    bundle     entries, as dwd.net.rpc.exchange.core.batches has them, each a request or a response
 
 Request (big-endian): [op u8][device u64][milliseconds left u32] then
 
@@ -37,8 +37,8 @@ from dwd.base import wire
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch
 from dwd.base.limits import BLOCK_BYTES
-from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.devices.volumes.fragment import FragmentKey, decode_head, decode_keys, encode_keys
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head, decode_keys, encode_keys
 from dwd.runtime.files import Buffer
 
 SERVICE = "dwd.blocks.v1.Fragments"

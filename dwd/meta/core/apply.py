@@ -5,7 +5,7 @@ Invariants:
 * a command is judged in full before its first write; a refusal that wrote is an InvariantViolation, which ends the
   replica, as is a command of another kind of group;
 * commands are judged by the group's active version (dwd.meta.core.versions), never by what the binary knows; one that
-  came with a later version is refused before it finds no table of its own (dwd.meta.core.since);
+  came with a later version is refused before it finds no table of its own (dwd.meta.core.command_versions);
 * a command a session sent before is answered from its memory, never executed again (dwd.meta.core.sessions);
 * a closed shard changes no row, not even of a session: its children know what it has carried out.
 """
@@ -22,15 +22,18 @@ from dwd.base.errors import (
     InvariantViolation,
 )
 from dwd.base.notifications import RequestOrigin
-from dwd.meta.core import once as answers
+from dwd.meta.core import idempotency as answers
 from dwd.meta.core import versioning
+from dwd.meta.core.audit import apply as trail_apply
+from dwd.meta.core.audit.commands import TrailCommand
+from dwd.meta.core.command_versions import needed_version, too_early
 from dwd.meta.core.control import apply as control_apply
 from dwd.meta.core.control import jobs
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.fencing import Fence
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations.commands import LowerVersion, MigrateRows, MigrationCommand, SetVersion
-from dwd.meta.core.once import Once
 from dwd.meta.core.outcome import FATAL, Outcome, decode_outcome, encode_outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import Sessions
@@ -40,9 +43,6 @@ from dwd.meta.core.shard.aging_commands import ExpireVersions
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.since import needed_version, too_early
-from dwd.meta.core.trail import apply as trail_apply
-from dwd.meta.core.trail.commands import TrailCommand
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
 
@@ -176,7 +176,7 @@ class ShardCommands:
         self.shard = Shard(self.shard.tx)
 
 
-class TrailCommands:
+class AuditCommands:
     """Applies the audit log's commands. No job sends them, and each writes all of its changes at once."""
 
     def __init__(self, tx: Tx) -> None:

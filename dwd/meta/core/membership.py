@@ -85,7 +85,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Seen:
+class LeaderView:
     """What the leader knows of its group."""
 
     leader: NodeId
@@ -181,7 +181,7 @@ def _for_resharding(voters: tuple[NodeId, ...], present: Configuration) -> Desir
     )
 
 
-def next_step(wanted: Desired, seen: Seen) -> Step | None:
+def next_step(wanted: Desired, seen: LeaderView) -> Step | None:
     """None: nothing to do, or nothing that is safe now."""
     if seen.configuration.is_joint:
         return None
@@ -213,7 +213,7 @@ def outstanding(wanted: Desired, present: Configuration) -> tuple[tuple[NodeId, 
     return tuple(found)
 
 
-def _replace_lost(members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
+def _replace_lost(members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """A lost voter counts against the quorum until it is out; the rest must be a quorum without it."""
     for node in sorted(seen.missing):
         member = members.get(node)
@@ -224,7 +224,7 @@ def _replace_lost(members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
     return None
 
 
-def _hand_over(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
+def _hand_over(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """When the leader is the one to go and somebody who stays could lead."""
     if wanted.role_of(seen.leader) is MemberRole.VOTER:
         return None
@@ -232,7 +232,7 @@ def _hand_over(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) ->
     return Step(hand_over=fit[0]) if fit else None
 
 
-def _exchange(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
+def _exchange(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Voters that come, and as many that go as are then too many. While one more is about to catch up, who would make
     the number even waits for it.
     """
@@ -248,7 +248,7 @@ def _exchange(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> 
     return Step(changes=(*promoted, *(_farewell(wanted, members[n]) for n in going)))
 
 
-def _going(wanted: Desired, seen: Seen, surplus: int) -> list[NodeId]:
+def _going(wanted: Desired, seen: LeaderView, surplus: int) -> list[NodeId]:
     """`surplus` voters that should not be what they are, the ones that do not work first. A voter that is to be a
     witness, or the other way round, goes even when there is none too many: it comes back as what it should be. While
     a copy of the data is missing, no other is given up for that, and witnesses go before those with data.
@@ -269,7 +269,7 @@ def _farewell(wanted: Desired, member: Member) -> StepChange:
     return StepChange(kind=kind, node=member.node, replica=member.replica)
 
 
-def _add(wanted: Desired, members: Mapping[NodeId, Member], seen: Seen) -> Step | None:
+def _add(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """New members start as learners; voters-to-be first. A witness has nothing to learn."""
     coming = [n for n in (*wanted.voting, *wanted.learners) if n not in members and n in seen.admissible]
     many = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting).isdisjoint(coming)
@@ -299,11 +299,11 @@ def _is(members: Mapping[NodeId, Member], node: NodeId, role: MemberRole) -> boo
     return node in members and members[node].role is role
 
 
-def _works(node: NodeId, seen: Seen) -> bool:
+def _works(node: NodeId, seen: LeaderView) -> bool:
     return node in seen.reachable and node not in seen.missing
 
 
-def _safe(coming: Collection[NodeId], going: Collection[NodeId], seen: Seen) -> bool:
+def _safe(coming: Collection[NodeId], going: Collection[NodeId], seen: LeaderView) -> bool:
     """Whether the voters that work are a quorum of those there are, and those of them that stay, with those that come
     and were just found to have caught up, one of those there would be.
     """

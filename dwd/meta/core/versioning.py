@@ -10,7 +10,7 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, VersionRefused
 from dwd.base.migrations import checksum_changed
-from dwd.meta.core.migrations import steps, walking
+from dwd.meta.core.migrations import backfill, steps
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, LowerVersion, MigrateRows, MigrationCommand, SetVersion
 from dwd.meta.core.outcome import FATAL
 from dwd.meta.core.receipt import Receipt
@@ -27,7 +27,7 @@ def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationC
             _require_next(active, command.version, step=-1)
             steps.descend(tx, known.migrations, active)
         case MigrateRows():
-            return walking.migrate_rows(tx, known.migrations_of(active), command, at), active
+            return backfill.migrate_rows(tx, known.migrations_of(active), command, at), active
         case _:
             assert_never(command)
     return Receipt(index=at.index, stamp=at.stamp), command.version

@@ -19,25 +19,25 @@ from dataclasses import dataclass, field
 from dwd.base.errors import InvariantViolation
 from dwd.base.migrations import checksum_of, require_ordered
 from dwd.base.releases import THIS_SERIES
-from dwd.meta.core import once
+from dwd.meta.core import idempotency
+from dwd.meta.core.audit import commands as trail
 from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes, reshardings
 from dwd.meta.core.control.events import seed as first_events
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.records import table as records
+from dwd.meta.core.control.replication import schema as shared_control
 from dwd.meta.core.control.settings import table as settings
-from dwd.meta.core.control.shared import schema as shared_control
-from dwd.meta.core.control.tallies import table as tallies
+from dwd.meta.core.control.slo_counters import table as tallies
 from dwd.meta.core.migrations import commands as migration_commands
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.shard import classes, completed, cursors, holdings, part_checksums, versions
 from dwd.meta.core.shard.bundles import schema as bundles
-from dwd.meta.core.shard.history import schema as history
-from dwd.meta.core.shard.placing import trackers
+from dwd.meta.core.shard.changelog import schema as history
+from dwd.meta.core.shard.replication import schema as shared_shard
 from dwd.meta.core.shard.resharding import schema as resharding
-from dwd.meta.core.shard.shared import schema as shared_shard
+from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.strong import schema as strong
-from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.tx import Tx
 
 OLDEST = 1
@@ -60,7 +60,7 @@ def _documents_and_versions(tx: Tx) -> None:
 def _tokens_and_answers(tx: Tx) -> None:
     """Version 6 gives control API tokens, and every group the answers to requests with keys."""
     api_tokens.upgrade(tx)
-    once.upgrade(tx)
+    idempotency.upgrade(tx)
 
 
 def _quotas_and_classes(tx: Tx) -> None:

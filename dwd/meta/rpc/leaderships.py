@@ -6,9 +6,9 @@ from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.meta.leaderships import LeadingHost, leading_here
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
-from dwd.rpc.calls import call
-from dwd.rpc.channels import Channels
 
 
 class GrpcLeaderships:

@@ -21,14 +21,14 @@ from dwd.meta import codec
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
 from dwd.meta.rpc.silence import Silence
-from dwd.observability import tracing
+from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.core.client import Pending
+from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
+from dwd.net.rpc.exchange.links import Links
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.rpc.gaps import Gaps
-from dwd.rpc.channels import Channels, Lane
-from dwd.rpc.exchange.asker import Asker
-from dwd.rpc.exchange.core.asking import Asked
-from dwd.rpc.exchange.grpc_carriers import GrpcStream
-from dwd.rpc.exchange.links import Links
+from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 A = TypeVar("A")
@@ -36,7 +36,7 @@ A = TypeVar("A")
 LOOK_SECONDS = 0.1
 """Between looks at whether the peer answers, while somebody waits."""
 
-_Asked: TypeAlias = Asked[meta_pb2.Request, None, Any]
+_Asked: TypeAlias = Pending[meta_pb2.Request, None, Any]
 _log = structlog.get_logger("dwd.meta")
 
 
@@ -47,7 +47,7 @@ class GrpcPeers:
         self._clock = clock
         self._links: Links[_Link] = Links(
             channels,
-            Lane.URGENT,
+            ChannelKind.URGENT,
             Tasks("meta.peers", _failed),
             lambda node, channel: _Link(node, channel, clock, gaps or Gaps()),
         )
@@ -87,7 +87,7 @@ class GrpcPeers:
         return reply
 
 
-class _Link(Asker[meta_pb2.Request, meta_pb2.Reply, None, Any]):
+class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
     """The exchange with one node, which gives up on groups that the node says nothing about."""
 
     def __init__(self, node: NodeId, channel: grpc.aio.Channel, clock: Clock, gaps: Gaps) -> None:

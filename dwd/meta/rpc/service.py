@@ -17,23 +17,23 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
 from dwd.base.units import KIB, MIB
 from dwd.meta import codec
 from dwd.meta.admission import check_proposal
-from dwd.meta.audit import Audit
 from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.leaderships import LeadingHost, leading_here
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.leaderships import encode_leading
-from dwd.observability.tracing import Recording
+from dwd.meta.state_check import StateChecker
+from dwd.net.pki.peers import PeerKind
+from dwd.net.rpc.exchange.core.server import Call, ServerLimits
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
+from dwd.net.rpc.exchange.server import ServerStream
+from dwd.net.rpc.guard import peer_of
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.rpc.gaps import Gaps
 from dwd.raft.rpc.service import caller_node
-from dwd.rpc.exchange.core.serving import Call, ServeLimits
-from dwd.rpc.exchange.grpc_carriers import GrpcServed
-from dwd.rpc.exchange.server import Served
-from dwd.rpc.guard import peer_of
+from dwd.runtime.observability.tracing import Recording
 from dwd.runtime.tasks import Tasks
-from dwd.security.peers import PeerKind
 
-STREAM_LIMITS = ServeLimits(requests_max=4_096, window_bytes=64 * MIB)
+STREAM_LIMITS = ServerLimits(requests_max=4_096, window_bytes=64 * MIB)
 """Bounds of one stream: requests being carried out, and answers being made or waiting to be sent."""
 ANSWER_BYTES = 8 * KIB
 """Reserved for an answer that is being made. Few are larger: pages of a listing."""
@@ -41,7 +41,7 @@ SECONDS_MAX = 120.0
 ASIDE_BYTES = 128 * KIB
 """A proposal above this is judged beside the event loop: that of 10,000 parts takes 20 ms."""
 
-_Stream: TypeAlias = Served[meta_pb2.Request, meta_pb2.Reply, Any]
+_Stream: TypeAlias = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
 _log = structlog.get_logger("dwd.meta")
 
 
@@ -49,12 +49,12 @@ class MetaService(meta_pb2_grpc.MetaServicer):
     """Add with `RpcServer.add(lambda server: meta_pb2_grpc.add_MetaServicer_to_server(service, server))`."""
 
     def __init__(
-        self, local: LocalGroups, host: LeadingHost, audit: Audit, clock: Clock, gaps: Gaps | None = None
+        self, local: LocalGroups, host: LeadingHost, audit: StateChecker, clock: Clock, gaps: Gaps | None = None
     ) -> None:
         self._gaps = gaps or Gaps()
         self._local = local
         self._host = host
-        self._audit = audit
+        self._checker = audit
         self._clock = clock
 
     def register(self, server: grpc.aio.Server) -> None:
@@ -71,21 +71,25 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         requests = _Requests(self._local, self._clock)
         carrier: GrpcServed[Any] = GrpcServed(context)
         async with Tasks("meta.exchange", _failed) as tasks:
-            await Served(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause).run(tasks)
+            await ServerStream(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause).run(
+                tasks
+            )
 
     async def Testify(self, request: meta_pb2.TestifyRequest, context: Any) -> meta_pb2.TestifyReply:
         _require_node(context)
-        said = await self._audit.testify(GroupId(request.group), ReplicaId(request.replica), LogIndex(request.index))
+        said = await self._checker.report_state(
+            GroupId(request.group), ReplicaId(request.replica), LogIndex(request.index)
+        )
         return meta_pb2.TestifyReply(digest=said.digest, rot=said.rot, quarantined=said.quarantined)
 
     async def Quarantine(self, request: meta_pb2.QuarantineRequest, context: Any) -> meta_pb2.QuarantineReply:
         _require_node(context)
-        await self._audit.quarantine(GroupId(request.group), ReplicaId(request.replica), request.reason)
+        await self._checker.quarantine(GroupId(request.group), ReplicaId(request.replica), request.reason)
         return meta_pb2.QuarantineReply()
 
     async def Suspect(self, request: meta_pb2.SuspectRequest, context: Any) -> meta_pb2.SuspectReply:
         _require_node(context)
-        self._audit.suspect(GroupId(request.group), ReplicaId(request.replica), request.reason)
+        self._checker.suspect(GroupId(request.group), ReplicaId(request.replica), request.reason)
         return meta_pb2.SuspectReply()
 
     async def TellLeaderships(

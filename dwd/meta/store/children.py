@@ -25,7 +25,7 @@ from dwd.meta.core.tx import At
 from dwd.meta.core.versions import Versions
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
-from dwd.meta.store.state_hash import StateKeeper
+from dwd.meta.store.state_hash import StateHasher
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import SnapshotMeta
 
@@ -67,7 +67,7 @@ def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first:
     """The sums of the parent's state hash go on: no row is read for them."""
     left = child == resharding.id
     bounds = Bounds(resharding.start, resharding.cut) if left else Bounds(resharding.cut, resharding.end)
-    keeper = StateKeeper(copy, group=resharding.parents[0])
+    keeper = StateHasher(copy, group=resharding.parents[0])
     keeper.load(database.read_position(copy), version=database.read_version(copy))
     with copy:
         split.become_child(SqliteTx(copy), bounds, resharding.cut)

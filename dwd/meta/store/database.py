@@ -27,9 +27,9 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.ids import AUDIT_GROUP, ClusterId, GroupId, LogIndex, Stamp, Term, group_kind
-from dwd.meta.core.migrations import ledger
+from dwd.meta.core.audit import commands as trail
+from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.steps import require_unchanged
-from dwd.meta.core.trail import commands as trail
 from dwd.meta.core.tx import Row, StatementFailed, Value
 from dwd.meta.core.versions import Versions
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
@@ -248,7 +248,7 @@ def check_identity(
         raise VersionRefused("meta.version_newer", known, hint=UPGRADE)
     if active < versions.oldest:
         raise VersionRefused("meta.version_older", known, hint="run a dwd binary that knows both until it is raised")
-    require_unchanged(versions.migrations, ledger.rows(SqliteTx(connection)), f"the ledger of group {group}")
+    require_unchanged(versions.migrations, applied_table.rows(SqliteTx(connection)), f"the ledger of group {group}")
 
 
 def size(connection: apsw.Connection) -> int:

@@ -20,20 +20,20 @@ import apsw
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind, stamp_ms
 from dwd.meta.codec import decode_envelope
-from dwd.meta.core.apply import ControlCommands, Engine, ShardCommands, TrailCommands
+from dwd.meta.core.apply import AuditCommands, ControlCommands, Engine, ShardCommands
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import KNOWN, Versions
 from dwd.meta.store import database
-from dwd.meta.store.copying import copy_database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
+from dwd.meta.store.online_copy import copy_database
 from dwd.meta.store.row_hash import DEFINITION
-from dwd.meta.store.state_hash import StateKeeper
+from dwd.meta.store.state_hash import StateHasher
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Configuration, Entry, EntryKind, SnapshotMeta
 from dwd.raft.ports import Scan, StateHash
@@ -216,7 +216,7 @@ class SqliteMachine:
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
         """At `index` only on the group's lane."""
-        newest = self._keeper.newest
+        newest = self._hasher.newest
         if index is None or (newest is not None and newest.index == index):
             return newest
         self._require_sound()
@@ -259,14 +259,14 @@ class SqliteMachine:
         if self._opened is None:
             with translated("opening the database"):
                 connection = database.connect(self._live.path, vfs=self._vfs)
-                self._keeper.attach(connection)
+                self._hasher.attach(connection)
                 self._opened = self._begin(connection)
         return self._opened
 
     @property
-    def _opened_keeper(self) -> StateKeeper:
+    def _opened_keeper(self) -> StateHasher:
         _ = self._open
-        return self._keeper
+        return self._hasher
 
     @property
     def _connection(self) -> apsw.Connection:
@@ -298,15 +298,15 @@ class SqliteMachine:
         self._live = Live(path=path, number=next(_numbers))
         self._quarantined = self._generations.quarantined()
         self._version = database.read_version(connection)
-        self._keeper = StateKeeper(connection, group=self._group)
-        self._keeper.load(self._position, version=self._version)
+        self._hasher = StateHasher(connection, group=self._group)
+        self._hasher.load(self._position, version=self._version)
         self._opened = self._begin(connection)
 
     def _begin(self, connection: apsw.Connection) -> _Open:
-        tx = SqliteTx(connection, self._keeper)
+        tx = SqliteTx(connection, self._hasher)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
-        commands = control or (TrailCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
-        engine = Engine(tx, commands, self._record, self._keeper.upgraded, versions=self._versions)
+        commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
+        engine = Engine(tx, commands, self._record, self._hasher.upgraded, versions=self._versions)
         return _Open(connection=connection, control=control, engine=engine)
 
     def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:
@@ -321,7 +321,7 @@ class SqliteMachine:
                     self._at = _position_of(entry, configuration)
                     outcomes.append(self._apply_one(entry))
                     if not len(outcomes) % SETTLED_ENTRIES:
-                        self._keeper.settle()
+                        self._hasher.settle()
                 case EntryKind.CONFIGURATION:
                     configuration = decode_configuration(entry.payload)
                     outcomes.append(None)
@@ -330,7 +330,7 @@ class SqliteMachine:
         position = _position_of(entries[-1], configuration)
         self._open.engine.flush()
         database.write_position(self._connection, position)
-        self._keeper.store(position)
+        self._hasher.store(position)
         return position, outcomes
 
     def _apply_one(self, entry: Entry) -> Outcome:
@@ -349,14 +349,14 @@ class SqliteMachine:
         here is passed over: whoever compares learns nothing from this replica.
         """
         if definition == DEFINITION:
-            self._keeper.record(self._at)
+            self._hasher.record(self._at)
 
     def _roll_back(self) -> None:
         """Back to before the batch, memory too. SQLite may have rolled back by itself already."""
         try:
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
-            self._keeper.load(self._position, version=self._version)
+            self._hasher.load(self._position, version=self._version)
             self._opened = self._begin(self._connection)
         except apsw.Error as error:
             self._damaged = Corrupt("meta.database_damaged", f"the database is damaged ({error}) while rolling back")

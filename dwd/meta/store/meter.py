@@ -13,11 +13,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, get_args
 
 from dwd.base.ids import GroupId
+from dwd.meta.core.load_sketch import LOTS, LoadSketch, Traffic
 from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.shard.commands import KeyedCommand
 from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListVersions
 from dwd.meta.core.shard.upload_queries import ListUploads
-from dwd.meta.core.tally import LOTS, Tally, Traffic
 
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
@@ -75,6 +75,6 @@ class Meter:
     def has_more(self) -> bool:
         return bool(self._traffic)
 
-    def _note(self, tally: Tally, keyed: Any) -> None:
+    def _note(self, tally: LoadSketch, keyed: Any) -> None:
         self._lot = (self._lot + _STRIDE) % LOTS
         tally.note(f"{keyed.bucket}\0{keyed.key}", self._lot)

@@ -17,9 +17,9 @@ import apsw
 from dwd.base.errors import DwError, NoSpace
 from dwd.base.ids import GroupId
 from dwd.meta.store import database
-from dwd.meta.store.copying import SPACE_LEFT_BYTES
 from dwd.meta.store.database import translated
 from dwd.meta.store.generations import MIRROR
+from dwd.meta.store.online_copy import SPACE_LEFT_BYTES
 from dwd.runtime.files import Files
 
 PAGES_A_STEP = 256

@@ -16,14 +16,14 @@ import apsw
 
 from dwd.base.errors import Corrupt, StorageFailed, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex, group_kind
+from dwd.meta.core.audit import read as trail_read
 from dwd.meta.core.control import read as control_read
-from dwd.meta.core.migrations import ledger
+from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
-from dwd.meta.core.trail import read as trail_read
 from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
@@ -146,7 +146,7 @@ def _answer(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if isinstance(query, _OF_EVERY_GROUP):
         if group_kind(group) == "shard" and bounds.is_closed(reader):
             raise bounds.closed()
-        return ledger.answer(reader, query)
+        return applied_table.answer(reader, query)
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
     if group == AUDIT_GROUP:

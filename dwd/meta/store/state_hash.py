@@ -66,7 +66,7 @@ class _Progress:
     total: int = 0
 
 
-class StateKeeper:
+class StateHasher:
     """Maintains one connection's state hash, on its thread. Call `load` first, and again after a rollback."""
 
     def __init__(self, connection: apsw.Connection, *, group: int) -> None:

@@ -2,7 +2,7 @@
 
 A checkpoint is a command: it fixes the index at which every replica records its state hash. The leader proposes one
 when enough has changed, or when somebody is suspected, asks every member for what it recorded, and carries out what
-`dwd.meta.core.agreement` says. Whoever holds a suspect replica tells the leader until that has dealt with it.
+`dwd.meta.core.divergence` says. Whoever holds a suspect replica tells the leader until that has dealt with it.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, hex_id
-from dwd.meta.audit import Audit, Audits
 from dwd.meta.client import MetaClient
-from dwd.meta.core.agreement import Evidence, Verdict, Witnessed, Wrong, judge
-from dwd.observability.metrics import Audience, counter
+from dwd.meta.core.divergence import DivergedReplica, MemberReport, StateComparison, StateReport, compare_states
+from dwd.meta.state_check import StateChecker, StateCheckPeers
 from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.host.host import Host
 from dwd.raft.status import GroupStatus
+from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 CHECKPOINT_ENTRIES = 10_000
@@ -75,16 +75,16 @@ class CheckpointWorker:
         node: NodeId,
         host: Host,
         client: MetaClient,
-        audit: Audit,
-        audits: Audits,
+        audit: StateChecker,
+        audits: StateCheckPeers,
         clock: Clock,
         rescan: Callable[[], None],
     ) -> None:
         self._node = node
         self._host = host
         self._client = client
-        self._audit = audit
-        self._audits = audits
+        self._checker = audit
+        self._peers = audits
         self._clock = clock
         self._rescan = rescan
         self._watched: dict[GroupId, _Watch] = {}
@@ -111,26 +111,26 @@ class CheckpointWorker:
 
     def _needs_a_look(self, group: GroupId) -> bool:
         """A healthy follower has nothing to do, and a group's status is costly to build."""
-        if self._host.leads(group) or group in self._watched or group in self._audit.to_rescan:
+        if self._host.leads(group) or group in self._watched or group in self._checker.to_rescan:
             return True
-        return not self._host.serves(group) or self._audit.rot_of(group) is not None
+        return not self._host.serves(group) or self._checker.rot_of(group) is not None
 
     def _mind_quarantine(self, status: GroupStatus) -> None:
         """A state that has just been replaced is read at once, whole."""
         if status.quarantined is not None:
-            self._audit.to_rescan.add(status.group)
-        elif status.group in self._audit.to_rescan:
-            self._audit.to_rescan.discard(status.group)
+            self._checker.to_rescan.add(status.group)
+        elif status.group in self._checker.to_rescan:
+            self._checker.to_rescan.discard(status.group)
             self._rescan()
 
     async def _report_rot(self, status: GroupStatus) -> None:
-        rot = self._audit.rot_of(status.group)
+        rot = self._checker.rot_of(status.group)
         if rot is None or status.quarantined is not None or not status.leader_node:
             return
         if status.leader_node == self._node:
-            self._audit.suspect(status.group, status.replica, rot)
+            self._checker.suspect(status.group, status.replica, rot)
             return
-        await self._audits.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
+        await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
     async def _attend(self, status: GroupStatus) -> None:
         group, now = status.group, self._clock.monotonic()
@@ -143,34 +143,34 @@ class CheckpointWorker:
             CHECKPOINTS.add(1, group=group)
             watch.index, watch.at, watch.open = receipt.index, now, True
         if watch.open:
-            verdict = judge(await self._ask_all(status, LogIndex(watch.index)), watch.index)
+            verdict = compare_states(await self._ask_all(status, LogIndex(watch.index)), watch.index)
             watch.open = not verdict.complete and now < watch.at + PATIENCE_SECONDS
             await self._carry_out(status, verdict)
 
     def _due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:
-        if self._audit.take_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):
+        if self._checker.take_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):
             return True
         news = status.applied - watch.index
         return news >= CHECKPOINT_ENTRIES or (news > 0 and now >= watch.at + CHECKPOINT_SECONDS)
 
-    async def _ask_all(self, status: GroupStatus, index: LogIndex) -> list[Witnessed]:
+    async def _ask_all(self, status: GroupStatus, index: LogIndex) -> list[MemberReport]:
         members = [m for m in status.configuration.members if m.role is not MemberRole.WITNESS]
         voters = {m.replica for m in status.configuration.voters()}
         said = await asyncio.gather(*(self._ask(status.group, member, index) for member in members))
         return [
-            Witnessed(node=m.node, replica=m.replica, votes=m.replica in voters, said=told)
+            MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=told)
             for m, told in zip(members, said, strict=True)
         ]
 
-    async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> Evidence | None:
+    async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport | None:
         try:
             if member.node == self._node:
-                return await self._audit.testify(group, member.replica, index)
-            return await self._audits.testify(member.node, group, member.replica, index, seconds=ASK_SECONDS)
+                return await self._checker.report_state(group, member.replica, index)
+            return await self._peers.report_state(member.node, group, member.replica, index, seconds=ASK_SECONDS)
         except DwError:
             return None
 
-    async def _carry_out(self, status: GroupStatus, verdict: Verdict) -> None:
+    async def _carry_out(self, status: GroupStatus, verdict: StateComparison) -> None:
         """A wrong leader deals with nobody but itself: who replaces it finds the others."""
         group = status.group
         if verdict.disputed:
@@ -187,9 +187,9 @@ class CheckpointWorker:
             if wrong.node == self._node:
                 await self._step_down(status, verdict, wrong)
             else:
-                await self._audits.quarantine(wrong.node, group, wrong.replica, wrong.reason, seconds=ASK_SECONDS)
+                await self._peers.quarantine(wrong.node, group, wrong.replica, wrong.reason, seconds=ASK_SECONDS)
 
-    async def _step_down(self, status: GroupStatus, verdict: Verdict, wrong: Wrong) -> None:
+    async def _step_down(self, status: GroupStatus, verdict: StateComparison, wrong: DivergedReplica) -> None:
         """To one whose state is right, if it can be done quickly; quarantine ends the leadership anyway."""
         for node in verdict.right:
             deadline = self._clock.monotonic() + TRANSFER_SECONDS
@@ -198,4 +198,4 @@ class CheckpointWorker:
                 break
             except DwError as error:
                 _log.info("leadership not handed over", group=status.group, to=hex_id(node), error=str(error))
-        await self._audit.quarantine(status.group, wrong.replica, wrong.reason)
+        await self._checker.quarantine(status.group, wrong.replica, wrong.reason)

@@ -20,8 +20,8 @@ from dwd.meta.core.absences import FAILOVER_JOBS, not_leading
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
-from dwd.observability import metrics
-from dwd.observability.metrics import Audience
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SETTLE_SECONDS = 10.0
@@ -86,10 +86,10 @@ class LeadershipWorker:
         return Progress.BUSY if moves else Progress.IDLE
 
     def _takers(self) -> frozenset[NodeId]:
-        active = frozenset(row.node for row in self._settled() if row.standing is NodeStanding.ACTIVE)
+        active = frozenset(row.node for row in self._idle_groups() if row.standing is NodeStanding.ACTIVE)
         return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
 
-    def _settled(self) -> list[NodeRow]:
+    def _idle_groups(self) -> list[NodeRow]:
         """Returns the nodes that have been up for a while. The others are given nothing, and keep what they lead."""
         since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
         rows = self._client.view.topology().nodes
@@ -97,7 +97,7 @@ class LeadershipWorker:
 
     async def _ask(self) -> Mapping[NodeId, Leading]:
         """Nodes that do not answer lead nothing as far as this goes, and are given nothing."""
-        nodes = iter([row.node for row in self._settled()])
+        nodes = iter([row.node for row in self._idle_groups()])
         led: dict[NodeId, Leading] = {}
 
         async def ask() -> None:

@@ -14,10 +14,10 @@ import structlog
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NotLeader, SafetyRefused
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, hex_id
+from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
-from dwd.meta.core.membership import Seen, Step, StepChange, next_step, wanted
-from dwd.meta.core.trail.commands import FOUNDED_KIND
+from dwd.meta.core.membership import LeaderView, Step, StepChange, next_step, wanted
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
 from dwd.raft.status import GroupStatus
@@ -94,7 +94,7 @@ class MembershipWorker:
         self._clock = clock
         self._rng = rng
         self._refusals = Refusals(clock)
-        self._settled: dict[GroupId, Topology] = {}
+        self._idle_groups: dict[GroupId, Topology] = {}
         """Groups that needed nothing under that topology. While they rest nothing else about them changes."""
         self._leaving: dict[tuple[NodeId, GroupId, ReplicaId], None] = {}
 
@@ -122,7 +122,7 @@ class MembershipWorker:
     def _needs_a_look(self, group: GroupId) -> bool:
         if group == AUDIT_GROUP and not self._view.has_records(FOUNDED_KIND):
             return False  # its founder may yet have to begin it anew
-        resting = self._host.hibernates(group) and self._settled.get(group) is self._view.topology()
+        resting = self._host.hibernates(group) and self._idle_groups.get(group) is self._view.topology()
         return not resting and self._host.leads(group) and not self._is_handed_on(group)
 
     def _is_handed_on(self, group: GroupId) -> bool:
@@ -139,7 +139,7 @@ class MembershipWorker:
         if step is not None:
             return await self._take(status, step)
         if not any(self._refusals.lasts(node.node) for node in topology.nodes):
-            self._settled[group] = topology
+            self._idle_groups[group] = topology
         return False
 
     async def _dismiss(self) -> None:
@@ -165,7 +165,7 @@ class MembershipWorker:
     def _decide(self, status: GroupStatus) -> Step | None:
         topology = self._view.topology()
         members = {member.node for member in status.configuration.members}
-        seen = Seen(
+        seen = LeaderView(
             leader=self._node,
             configuration=status.configuration,
             caught_up={m.member.node for m in status.members if m.caught_up},

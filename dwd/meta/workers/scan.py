@@ -11,10 +11,10 @@ from collections import deque
 
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import GroupId
-from dwd.meta.audit import Audit
-from dwd.observability.metrics import Audience, counter
+from dwd.meta.state_check import StateChecker
 from dwd.raft.host.host import Host
 from dwd.raft.ports import Scan, StateMachine
+from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 ROWS_A_STEP = 128
@@ -33,16 +33,16 @@ class ScanWorker:
     name = "meta.scan"
     idle_seconds = REST_SECONDS
 
-    def __init__(self, *, host: Host, audit: Audit) -> None:
+    def __init__(self, *, host: Host, audit: StateChecker) -> None:
         self._host = host
-        self._audit = audit
+        self._checker = audit
         self._left: deque[GroupId] = deque()
 
     async def work(self) -> Progress:
         if not self._left:
             self._left.extend(self._host.groups())
-        while self._audit.scan_first:
-            group = self._audit.scan_first.pop()
+        while self._checker.scan_first:
+            group = self._checker.scan_first.pop()
             if group in self._left:
                 self._left.remove(group)
             self._left.appendleft(group)
@@ -54,7 +54,7 @@ class ScanWorker:
                 return Progress.BUSY
             self._left.popleft()
             if step is not None:
-                self._audit.scanned(group, step.found)
+                self._checker.scanned(group, step.found)
                 return Progress.BUSY if self._left else Progress.IDLE
         return Progress.IDLE
 

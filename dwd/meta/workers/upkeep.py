@@ -13,7 +13,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned, TrimTombstones
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import GetShardStanding, TrimShard
-from dwd.meta.settled import Settled
+from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
 
 PROPOSE_SECONDS = 10.0
@@ -44,8 +44,8 @@ class UpkeepWorker:
         self._clock = clock
         self._options = options or UpkeepOptions()
         self._trimmed: set[GroupId] = set()
-        self._drained = Settled()
-        self._swept = Settled()
+        self._drained = IdleGroups()
+        self._swept = IdleGroups()
         self._swept_at: dict[GroupId, float] = {}
 
     async def work(self) -> Progress:

@@ -16,14 +16,14 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import OrWord, Whole
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
 from dwd.meta.core.versions import AUTOMATIC, KNOWN, NEWEST
 from dwd.meta.local import Consensus
 from dwd.runtime.worker import Progress
-from dwd.settings.declaration import Setting
-from dwd.settings.kinds import OrWord, Whole
 
 VERSION_MAX = Setting(
     name="version_max",

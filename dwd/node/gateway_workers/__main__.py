@@ -18,6 +18,6 @@ if __name__ == "__main__":
     if sys.argv[1] != build_on_disk():
         sys.exit(Exit.CONFLICT)
     with importing():
-        from dwd.node.gateway_workers.inside.process import run_worker
+        from dwd.node.gateway_workers.worker.process import run_worker
 
     run_worker(int(sys.argv[2]))

@@ -2,7 +2,7 @@
 
     request    [verb u8][subject u64][seconds left f64][traced u8][payload], big-endian
     answer     [0][payload] or [1][an error, as dwd.base.wire has it]; in front of either may stand
-               [2][length u32][spans, as dwd.observability.tracing has them]
+               [2][length u32][spans, as dwd.runtime.observability.tracing has them]
 
 The subject is a group, or the number of a request that was passed on. Each direction has its own pair of sockets.
 """
@@ -23,14 +23,14 @@ from dwd.base import wire
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.units import MIB
-from dwd.observability import tracing
-from dwd.rpc.exchange.asker import Asker
-from dwd.rpc.exchange.core.asking import Asked, AskLimits
-from dwd.rpc.exchange.core.bundles import Bundles, Pieces, size_of
-from dwd.rpc.exchange.core.serving import Call, ServeLimits
-from dwd.rpc.exchange.server import Served
-from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
+from dwd.net.rpc.exchange.core.server import Call, ServerLimits
+from dwd.net.rpc.exchange.server import ServerStream
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 CALL_SECONDS = 30.0
@@ -71,7 +71,7 @@ _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Ve
 
 
 @dataclass(frozen=True, slots=True)
-class Called:
+class IpcCall:
     """The input of a handler. The deadline is on the handler's own monotonic clock."""
 
     subject: int
@@ -79,17 +79,17 @@ class Called:
     deadline: float
 
 
-Handlers: TypeAlias = Mapping[Verb, Callable[[Called], Awaitable[bytes]]]
+Handlers: TypeAlias = Mapping[Verb, Callable[[IpcCall], Awaitable[bytes]]]
 
 
-class Line:
+class IpcClient:
     """The calling end. The task `over` ends when the other process is gone."""
 
     def __init__(self, carrier: SocketCarrier, clock: Clock, tasks: Tasks) -> None:
         self._clock = clock
-        limits = AskLimits(waiting_max=CALLS_MAX, queued_bytes_max=WINDOW_BYTES, window_bytes=WINDOW_BYTES)
-        self._asker: Asker[Pieces, memoryview, Verb, Buffer] = Asker(
-            lambda: carrier, Bundles(), clock, unanswered=_unanswered, limits=limits, stall_seconds=STALL_SECONDS
+        limits = ClientLimits(waiting_max=CALLS_MAX, queued_bytes_max=WINDOW_BYTES, window_bytes=WINDOW_BYTES)
+        self._asker: RpcClient[Pieces, memoryview, Verb, Buffer] = RpcClient(
+            lambda: carrier, BatchCodec(), clock, unanswered=_unanswered, limits=limits, stall_seconds=STALL_SECONDS
         )
         self.over = tasks.spawn(self._asker.run(tasks), name="line")
 
@@ -117,7 +117,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 
     async def answer(request: memoryview) -> Pieces:
         verb, subject, seconds, traced = _HEAD.unpack_from(request)
-        called = Called(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
+        called = IpcCall(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
         if not traced:
             return _DONE, await handlers[verb](called)
         recording = tracing.Recording(clock, _SPAN_NAMES[verb])
@@ -129,14 +129,16 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
         spans = recording.encode()
         return _SPANS.pack(_TRACED, len(spans)), spans, *pieces
 
-    def handle(calls: Sequence[Call[memoryview]], stream: Served[memoryview, Pieces, Buffer]) -> None:
+    def handle(calls: Sequence[Call[memoryview]], stream: ServerStream[memoryview, Pieces, Buffer]) -> None:
         for call in calls:
             stream.carry_out(call, partial(answer, call.request))
 
-    limits = ServeLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
+    limits = ServerLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
     try:
         with suppress(Unavailable):
-            await Served(carrier, Bundles(), _Rules(), handle, limits=limits, stall_seconds=STALL_SECONDS).run(tasks)
+            await ServerStream(carrier, BatchCodec(), _Rules(), handle, limits=limits, stall_seconds=STALL_SECONDS).run(
+                tasks
+            )
     finally:
         carrier.cut()
 
@@ -164,6 +166,6 @@ class _Rules:
         return Busy("gateway.daemon_busy", "too many requests wait for this node's daemon", hint="try again")
 
 
-def _unanswered(asked: Asked[Pieces, Verb, Any], why: DwError) -> DwError:
+def _unanswered(asked: Pending[Pieces, Verb, Any], why: DwError) -> DwError:
     kind = OutcomeUnknown if asked.sent and asked.tag in _CHANGING else Unavailable
     return kind("gateway.no_answer", f"a process of this node gave no answer: {why.message}", hint="try another node")

@@ -9,20 +9,20 @@ from enum import IntEnum, auto
 
 from pydantic import BaseModel, ConfigDict
 
-from dwd.access.facts import RequestFacts
+from dwd.api.s3.core.access_lines import Touched
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
+from dwd.base.slo.meter import Count
+from dwd.base.slo.objectives import Objective
 from dwd.blocks.reports import Report
-from dwd.config.settings import Settings
-from dwd.connections.http import Sender
-from dwd.gateway.core.access_lines import Touched
-from dwd.gateway.exchange import Reply
-from dwd.gateway.telemetry import AccessRecord
-from dwd.meta.core.tally import Traffic
-from dwd.observability.increments import Increments
-from dwd.rpc.bulk.tickets import BulkMode
-from dwd.security.credentials import Credential
-from dwd.slo.core.meter import Count
-from dwd.slo.core.objectives import Objective
+from dwd.meta.core.load_sketch import Traffic
+from dwd.net.http.http import Sender
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.node.config.settings import Settings
+from dwd.objects.access.facts import RequestFacts
+from dwd.runtime.observability.increments import Increments
 
 ROUND = struct.Struct(">QQ")
 """The answer to READ_ROUND: the index to read at, and the number of the live database."""
@@ -44,7 +44,7 @@ class _Message(BaseModel):
         return self.model_dump_json().encode()
 
 
-class Orders(_Message):
+class WorkerConfig(_Message):
     """The first frame that a worker reads. The last four fields are descriptors that it has inherited."""
 
     number: int
@@ -58,7 +58,7 @@ class Orders(_Message):
     sockets: tuple[int, ...]
 
 
-class News(_Message):
+class DaemonState(_Message):
     """The state that only the daemon knows. A heartbeat carries it when it has changed."""
 
     credential: Credential
@@ -70,7 +70,7 @@ class News(_Message):
     """The callers whose requests must be forwarded to the daemon."""
 
 
-class Findings(_Message):
+class WorkerReport(_Message):
     """The reply to a heartbeat, with everything that the worker has collected since the last one."""
 
     metrics: Increments
@@ -103,7 +103,7 @@ class Step(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Passed:
+class Forwarded:
     """A forwarded request. Its strings may hold invalid UTF-8, which only `json` preserves."""
 
     target: str = field(repr=False)
@@ -117,7 +117,7 @@ class Passed:
         return json.dumps([self.target, self.headers, noted, self.traced]).encode()
 
     @classmethod
-    def decode(cls, encoded: bytes) -> Passed:
+    def decode(cls, encoded: bytes) -> Forwarded:
         target, headers, (request_id, method, operation, sender), traced = json.loads(encoded)
         record = AccessRecord(request_id=request_id, method=method, operation=operation, sender=Sender(**sender))
         return cls(target, headers, record, traced)

@@ -9,8 +9,8 @@ from functools import lru_cache
 from ipaddress import ip_network
 from operator import attrgetter
 
-from dwd.doors.request import Door, Effect, Request
-from dwd.observability.metrics import Audience, counter
+from dwd.net.middleware.request import Effect, Interface, Request
+from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
@@ -29,7 +29,7 @@ _UNSEEN = counter(
 )
 
 
-class Finished:
+class FinishedRequests:
     """The requests that a worker has finished since the last heartbeat. `add` is the worker's only observer."""
 
     def __init__(self) -> None:
@@ -55,8 +55,8 @@ class Finished:
 def decode_finished(encoded: bytes) -> Iterator[Request]:
     for values, effect, sample, is_part in json.loads(encoded):
         told = dict(zip(_FIELDS, values, strict=True))
-        whole = Request(door=Door.S3, id=told["id"]) if is_part else None
-        yield Request(door=Door.S3, effect=Effect(effect), sample=bytes.fromhex(sample), whole=whole, **told)
+        whole = Request(door=Interface.S3, id=told["id"]) if is_part else None
+        yield Request(door=Interface.S3, effect=Effect(effect), sample=bytes.fromhex(sample), whole=whole, **told)
 
 
 def is_suspect(request: Request, suspects: frozenset[str]) -> bool:

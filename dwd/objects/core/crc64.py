@@ -1,6 +1,6 @@
 """CRC-64/NVME: the definition, table-driven, and a place for a faster one.
 
-The table runs at some MB/s. `dwd.gateway.native_crc64` finds ISA-L's at start and installs it; the values are the same.
+The table runs at some MB/s. `dwd.api.s3.native_crc64` finds ISA-L's at start and installs it; the values are the same.
 
 Source: NVM Command Set Specification 1.0, section 5.2.1.3.4; check value of "123456789" is 0xAE8B14860A799888.
 """

@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 
 from dwd.base.limits import KEY_BYTES_MAX
-from dwd.validation.fields import Refusal, TextField, declare
-from dwd.validation.paths import STAYS_BELOW
-from dwd.validation.rules import NO_NUL, UTF8, Rule, form, length, utf8_bytes
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.paths import STAYS_BELOW
+from dwd.base.validation.rules import NO_NUL, UTF8, Rule, form, length, utf8_bytes
 
 _ADDRESS = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
 _RESERVED_STARTS = ("xn--", "sthree-", "amzn-s3-demo-")

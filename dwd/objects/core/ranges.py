@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.passing import passing
+from dwd.base.fast_dataclass import fast_dataclass
 
 
-@passing
+@fast_dataclass
 class ByteRange:
     """[start, end) of an object, already resolved against its size."""
 

@@ -21,7 +21,7 @@ RIGHT_MS = 250.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Opinion:
+class ClockSkew:
     """The skew of the local clock. `distance_ms` is positive if it is ahead. It is `off` if no measurement error
     explains the distance, and `right` if it is so near, also to the others' median, that no error could hide a skew.
     """
@@ -32,7 +32,7 @@ class Opinion:
     right: bool
 
 
-def judge(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> Opinion | None:
+def estimate_skew(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> ClockSkew | None:
     """Judge the own clock; None while clocks of less than a majority of `voters` are known (this node is one), or
     nobody else's.
 
@@ -42,7 +42,7 @@ def judge(own: float, others: Sequence[float], *, voters: int, error_ms: float) 
         return None
     distance, median = _from_median(own, [own, *others])
     alone, _ = _from_median(own, others)
-    return Opinion(
+    return ClockSkew(
         distance_ms=distance,
         median_ms=median,
         off=abs(distance) - error_ms > OFF_MS,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
-from dwd.raft.core import doubt, read, relay, thrift
+from dwd.raft.core import read, relay, thrift, unverified_tail
 from dwd.raft.core.log_view import entry_bytes, total_bytes
 from dwd.raft.core.messages import VoteReply, VoteRequest
 from dwd.raft.core.options import STAGGER_MS
@@ -43,7 +43,7 @@ def stagger_ticks(state: State) -> int:
     return -(-rank * STAGGER_MS // (max(1, len(ranked)) * state.options.tick_ms))
 
 
-def reset_patience(state: State) -> None:
+def reset_election_timer(state: State) -> None:
     """Start waiting anew. Drawn at random so that candidates rarely meet (5.2); short while in a hurry."""
     timers, options = state.timers, state.options
     timers.election = 0
@@ -69,7 +69,7 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
         state.set_term(term, NO_REPLICA)
         state.verified = state.commit
         state.held = ZERO_INDEX
-        doubt.term_changed(state)
+        unverified_tail.term_changed(state)
     state.role = Role.FOLLOWER
     state.votes = {}
     if leader != NO_REPLICA:
@@ -78,7 +78,7 @@ def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
     if leader != state.leader:
         read.leader_changed(state)
     state.leader = leader
-    reset_patience(state)
+    reset_election_timer(state)
 
 
 def report_unreachable(state: State, replica: ReplicaId) -> None:
@@ -127,7 +127,7 @@ def forget_leader(state: State) -> None:
     """Say that no leader is known: it has been silent for too long, and this replica cannot stand in its place."""
     state.leader = NO_REPLICA
     read.leader_changed(state)
-    reset_patience(state)
+    reset_election_timer(state)
 
 
 def campaign(state: State) -> None:
@@ -136,9 +136,9 @@ def campaign(state: State) -> None:
     if state.leader != NO_REPLICA:
         state.leader = NO_REPLICA
         read.leader_changed(state)
-    reset_patience(state)
+    reset_election_timer(state)
     _request_votes(state, Term(state.term + 1), pre=True)
-    tally(state)
+    count_votes(state)
 
 
 def stand(state: State, *, transfer: bool = False) -> None:
@@ -150,9 +150,9 @@ def stand(state: State, *, transfer: bool = False) -> None:
         read.leader_changed(state)
     state.set_term(Term(state.term + 1), state.replica)
     state.verified = state.commit
-    doubt.term_changed(state)
+    unverified_tail.term_changed(state)
     state.role = Role.CANDIDATE
-    reset_patience(state)
+    reset_election_timer(state)
     _request_votes(state, state.term, pre=False, transfer=transfer)
 
 
@@ -180,7 +180,7 @@ def _request_votes(state: State, term: Term, *, pre: bool, transfer: bool = Fals
                 state.outbox.held.append(request)
 
 
-def tally(state: State) -> None:
+def count_votes(state: State) -> None:
     """Count the votes there are and act once they decide. While joint both halves have to be won (thesis 4.3)."""
     halves = state.configurations.halves
     if all(_is_won(state, half) for half in halves):
@@ -191,7 +191,7 @@ def tally(state: State) -> None:
     elif any(_is_lost(state, half) for half in halves):
         state.role = Role.FOLLOWER
         state.votes = {}
-        reset_patience(state)
+        reset_election_timer(state)
 
 
 def _is_won(state: State, half: Half) -> bool:
@@ -216,7 +216,7 @@ def become_leader(state: State) -> None:
     state.role, state.leader, state.votes = Role.LEADER, state.replica, {}
     state.timers.hurry = state.timers.election = state.timers.heartbeat = 0
     read.leader_changed(state)
-    doubt.settle(state)
+    unverified_tail.settle(state)
     following = LogIndex(state.log.last_index + 1)
     relay.arrange(state)
     state.leader_reads = LeaderReads()

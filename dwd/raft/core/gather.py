@@ -6,9 +6,9 @@ from typing import TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
+from dwd.raft.core.apply import hand_out, may_hand_out
 from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.effects import Dropped, Effects, SoftState
-from dwd.raft.core.handout import hand_out, may_hand_out
 from dwd.raft.core.messages import Message, VoteReply
 from dwd.raft.core.outbox import Outbox, PendingWrite
 from dwd.raft.core.receive_vote_reply import receive_vote_reply

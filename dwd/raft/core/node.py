@@ -11,12 +11,12 @@ from collections.abc import Collection, Sequence
 from dwd.base.clock import Clock, Rng
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core import (
+    apply,
     configure,
     elect,
     gather,
-    handout,
     propose,
-    quiet,
+    quiescence,
     replicate,
     snapshot,
     step,
@@ -26,7 +26,7 @@ from dwd.raft.core import (
 from dwd.raft.core import read as reading
 from dwd.raft.core.describe import describe, follower_lag
 from dwd.raft.core.effects import Effects
-from dwd.raft.core.elect import reset_patience
+from dwd.raft.core.elect import reset_election_timer
 from dwd.raft.core.invariants import check
 from dwd.raft.core.messages import Message
 from dwd.raft.core.options import NodeOptions
@@ -88,7 +88,7 @@ class Node:
             witness=witness,
             clock=clock,
         )
-        reset_patience(self._state)
+        reset_election_timer(self._state)
 
     def step(self, message: Message) -> None:
         """Take a message from a peer. One that is stale, misdirected or from a stranger is dropped."""
@@ -226,24 +226,24 @@ class Node:
 
     def applied(self, index: LogIndex) -> None:
         """Tell that the state machine has applied everything up to `index`."""
-        handout.applied(self._state, index)
+        apply.applied(self._state, index)
         check(self._state)
 
     def may_rest(self, away: Collection[ReplicaId]) -> bool:
         """Whether, on the leader, nothing is under way and everybody but those `away` has applied all of the log."""
-        return quiet.may_rest(self._state, away)
+        return quiescence.may_quiesce(self._state, away)
 
     def may_rest_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
         """Whether, on a follower, it stands exactly there, and nothing is under way."""
-        return quiet.may_rest_behind(self._state, leader, term, index)
+        return quiescence.may_quiesce_behind(self._state, leader, term, index)
 
     def woken(self, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
-        """Tell that `tick` was not called for a while and is again (`dwd.raft.core.quiet`)."""
-        quiet.woken(self._state, silent_ticks=silent_ticks, alive=alive)
+        """Tell that `tick` was not called for a while and is again (`dwd.raft.core.quiescence`)."""
+        quiescence.woken(self._state, silent_ticks=silent_ticks, alive=alive)
 
     def forget_entries(self) -> None:
         """Give back the memory of entries that are durable and applied."""
-        quiet.forget_entries(self._state)
+        quiescence.forget_entries(self._state)
 
     def has_effects(self) -> bool:
         return gather.has_effects(self._state)

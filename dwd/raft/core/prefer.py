@@ -9,9 +9,9 @@ Source: Ongaro's thesis 3.10.
 from __future__ import annotations
 
 from dwd.raft.core import transfer
-from dwd.raft.core.heirs import heirs
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
+from dwd.raft.core.successors import successors
 
 
 def hand_over(state: State) -> None:
@@ -22,7 +22,7 @@ def hand_over(state: State) -> None:
     own = state.configuration.find(state.replica)
     better = [
         member
-        for member, progress in heirs(state)
+        for member, progress in successors(state)
         if (own is None or member.priority > own.priority)
         and progress.state is ProgressState.REPLICATE
         and progress.match >= state.commit

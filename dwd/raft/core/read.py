@@ -22,7 +22,7 @@ from collections.abc import Iterable
 
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.ids import LogIndex, ReplicaId
-from dwd.raft.core import doubt, lease, thrift
+from dwd.raft.core import lease, thrift, unverified_tail
 from dwd.raft.core.effects import ReadReady, ReadRefused
 from dwd.raft.core.messages import ReadReply, ReadRequest
 from dwd.raft.core.replicate import send_heartbeats, send_heartbeats_to
@@ -214,7 +214,7 @@ def _request(state: State) -> None:
     if read is None:
         if reads.asked_lately:
             return
-        read = ReadId(state.rng.bits(doubt.READ_ID_BITS) + 1)
+        read = ReadId(state.rng.bits(unverified_tail.READ_ID_BITS) + 1)
     reads.joined, reads.waiting = reads.waiting, []
     reads.request, reads.request_ticks, reads.asked_lately = read, 0, True
     _send_request(state, read)
@@ -227,7 +227,7 @@ def _send_request(state: State, read: ReadId) -> None:
 def receive_read_reply(state: State, reply: ReadReply) -> None:
     if reply.source not in {state.leader, state.feeder} and not state.in_tree:
         return
-    if doubt.receive_answer(state, reply):
+    if unverified_tail.receive_answer(state, reply):
         return
     reads = state.peer_reads
     if reads.request != reply.read:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
-from dwd.raft.core import doubt
+from dwd.raft.core import unverified_tail
 from dwd.raft.core.messages import Append, AppendReply
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Entry
@@ -19,7 +19,7 @@ def receive_append(state: State, append: Append) -> None:
     log, entries = state.log, append.entries
     if append.previous_index < state.commit:
         # Stale or resent: what is committed here equals what any leader has (5.4), so say that much.
-        doubt.acknowledge(state, state.commit)
+        unverified_tail.acknowledge(state, state.commit)
         return
     if log.term_of(append.previous_index) != append.previous_term:
         hint_index, hint_term = log.last_at_or_below(append.previous_index, append.previous_term)
@@ -38,7 +38,7 @@ def receive_append(state: State, append: Append) -> None:
     last = LogIndex(append.previous_index + len(entries))
     if entries:
         _take(state, entries)
-    doubt.acknowledge(state, last)
+    unverified_tail.acknowledge(state, last)
     state.commit_to(min(max(append.commit, state.peer_reads.told), last))
 
 

@@ -6,7 +6,7 @@ leader look dead.
 
 from __future__ import annotations
 
-from dwd.raft.core import doubt, lease, relay
+from dwd.raft.core import lease, relay, unverified_tail
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply
 from dwd.raft.core.state import State
 
@@ -19,7 +19,7 @@ def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
         state.commit_to(heartbeat.commit)
     else:
         state.commit_to(min(heartbeat.commit, state.verified))
-        doubt.ask_leader(state)
+        unverified_tail.ask_leader(state)
     state.send(
         HeartbeatReply(
             source=state.replica,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.raft.core.elect import tally
+from dwd.raft.core.elect import count_votes
 from dwd.raft.core.messages import VoteReply
 from dwd.raft.core.state import State
 from dwd.raft.core.types import Role
@@ -19,4 +19,4 @@ def receive_vote_reply(state: State, reply: VoteReply) -> None:
     known = state.votes.get(reply.source)
     if known is None or not known.granted:
         state.votes[reply.source] = reply
-        tally(state)
+        count_votes(state)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from dwd.base.ids import Term
 from dwd.raft.core import witness
-from dwd.raft.core.elect import become_follower, reset_patience
+from dwd.raft.core.elect import become_follower, reset_election_timer
 from dwd.raft.core.messages import VoteReply, VoteRequest
 from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, Role
@@ -41,7 +41,7 @@ def receive_vote_request(state: State, request: VoteRequest) -> None:
         state.set_term(state.term, request.source)
         if state.doubt is not None:
             state.doubt.voted_term = state.term
-    reset_patience(state)
+    reset_election_timer(state)
     _answer(state, request, state.term, granted=True)
 
 

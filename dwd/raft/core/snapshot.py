@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId
-from dwd.raft.core import doubt, handout
+from dwd.raft.core import apply, unverified_tail
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
@@ -30,10 +30,10 @@ def receive_offer(state: State, message: SnapshotOffer) -> None:
     state.timers.election = 0
     meta = message.snapshot
     if meta.index <= state.commit:
-        doubt.acknowledge(state, state.commit)
+        unverified_tail.acknowledge(state, state.commit)
     elif state.log.term_of(meta.index) == meta.term:
         state.commit_to(meta.index)
-        doubt.acknowledge(state, meta.index)
+        unverified_tail.acknowledge(state, meta.index)
     elif state.witness:
         fetched(state, meta)
     elif _supersedes(message, state.offer):
@@ -68,7 +68,7 @@ def fetched(state: State, meta: SnapshotMeta) -> None:
     state.outbox.snapshot = meta
     state.outbox.hard_state_changed = True
     if state.leader != NO_REPLICA:
-        doubt.acknowledge(state, meta.index)
+        unverified_tail.acknowledge(state, meta.index)
 
 
 def replaces(state: State, meta: SnapshotMeta) -> bool:
@@ -85,7 +85,7 @@ def replaced(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configur
     skipped = state.configurations.between(state.applied, meta.index)
     state.commit_to(meta.index)
     state.handed = LogIndex(max(state.handed, meta.index))
-    handout.applied(state, meta.index)
+    apply.applied(state, meta.index)
     return skipped
 
 

@@ -33,7 +33,7 @@ from dwd.raft.core.waiting_reads import LeaderReads, PeerReads
 
 
 @dataclass(slots=True)
-class TailDoubt:
+class UnverifiedTail:
     """The state kept while the log may lack entries that this replica acknowledged. See `unverified_tail.py`."""
 
     voted_term: Term = ZERO_TERM
@@ -86,7 +86,7 @@ class State:
     applied: LogIndex
     handed: LogIndex
     """The last index handed out for applying."""
-    doubt: TailDoubt | None
+    doubt: UnverifiedTail | None
     witness: bool = False
     """It has no state machine (`witness.py`)."""
     needed: bool = False
@@ -267,7 +267,7 @@ def start(
         commit=commit,
         applied=applied,
         handed=applied,
-        doubt=TailDoubt() if tail_doubt else None,
+        doubt=UnverifiedTail() if tail_doubt else None,
         checked_commit=commit,
         witness=witness,
         clock=clock,

@@ -13,11 +13,11 @@ from __future__ import annotations
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import elect, thrift
-from dwd.raft.core.heirs import furthest, heirs, may_lead
 from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.replicate import send_heartbeats
 from dwd.raft.core.state import State, Transfer
 from dwd.raft.core.status import ProgressState
+from dwd.raft.core.successors import furthest, may_lead, successors
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REST_TIMEOUTS = 10
@@ -34,7 +34,7 @@ def begin(state: State, target: ReplicaId | None) -> None:
         state.transfer = None
         return
     if target is None:
-        heir = furthest(heirs(state))
+        heir = furthest(successors(state))
         if heir is None:
             raise SafetyRefused("raft.no_heir", "no other voter of the group answers that could lead")
         target = heir.replica
@@ -92,7 +92,7 @@ def tick(state: State) -> None:
 def resign(state: State) -> None:
     """Lead no more: tell the others what is committed, and the most suitable voter to stand at once."""
     send_heartbeats(state)
-    heir = furthest((member, progress) for member, progress in heirs(state) if progress.match >= state.commit)
+    heir = furthest((member, progress) for member, progress in successors(state) if progress.match >= state.commit)
     if heir is not None:
         state.lease_barred = True
         _ask(state, heir.replica)

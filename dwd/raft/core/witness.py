@@ -24,9 +24,9 @@ from __future__ import annotations
 
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import transfer
-from dwd.raft.core.heirs import furthest, heirs
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
+from dwd.raft.core.successors import furthest, successors
 from dwd.raft.core.types import MemberRole
 
 
@@ -51,7 +51,9 @@ def hand_over(state: State) -> None:
     """Begin, on a leader that stands in, to hand over to whoever is furthest."""
     if state.transfer is not None:
         return
-    ready = ((m, progress) for m, progress in heirs(state, reluctant=True) if progress.state is ProgressState.REPLICATE)
+    ready = (
+        (m, progress) for m, progress in successors(state, reluctant=True) if progress.state is ProgressState.REPLICATE
+    )
     heir = furthest(ready)
     if heir is not None:
         transfer.begin(state, heir.replica)

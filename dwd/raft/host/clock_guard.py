@@ -23,7 +23,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
-from dwd.raft.core.clocks import OFF_MS, Opinion, judge
+from dwd.raft.core.clocks import OFF_MS, ClockSkew, estimate_skew
 from dwd.raft.telemetry import CLOCK_OFF, CLOCK_OFFSET_SECONDS
 
 _log = structlog.get_logger("dwd.raft")
@@ -72,7 +72,7 @@ class ClockGuard:
         self._on_doubt: Callable[[], None] = lambda: None
         self._peers: frozenset[NodeId] = frozenset()
         self._samples: dict[NodeId, _Sample] = {}
-        self._opinion: Opinion | None = None
+        self._opinion: ClockSkew | None = None
         self._known = 1
         self._believed_ms = self._ahead_ms()
         self._jumped_at: float | None = None
@@ -127,7 +127,7 @@ class ClockGuard:
         fresh = tuple(self._samples.values())
         voters = 1 + len(self._peers)
         error = max((s.error_ms for s in fresh), default=0.0)
-        opinion = judge(ahead, [s.ahead_ms for s in fresh], voters=voters, error_ms=error)
+        opinion = estimate_skew(ahead, [s.ahead_ms for s in fresh], voters=voters, error_ms=error)
         if self._jumped_at is not None and self._peers and opinion is None and now < self._jumped_at + JUMP_SECONDS:
             return
         self._known, self._opinion = 1 + len(fresh), opinion
@@ -143,7 +143,7 @@ class ClockGuard:
             voters=1 + len(self._peers),
         )
 
-    def _decide(self, opinion: Opinion | None, now: float) -> None:
+    def _decide(self, opinion: ClockSkew | None, now: float) -> None:
         if opinion is None:
             self._set_off(off=False)
         elif not self.off:

@@ -20,7 +20,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
 from dwd.raft.host.clock_guard import HANDOVER_SECONDS, ClockGuard
 from dwd.raft.host.engine import Engine
-from dwd.raft.host.relays import fellows
+from dwd.raft.host.relays import reference_nodes
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -84,7 +84,7 @@ class ClockProbe:
         """Of all groups of this node, but this node; in a relay tree, neighbours stand in for them."""
         found: set[NodeId] = set()
         for replica in self._engine.replicas.values():
-            found.update(fellows(replica))
+            found.update(reference_nodes(replica))
         return sorted(found - {self._node})[:PEERS_MAX]
 
     async def _ask(self, node: NodeId) -> None:

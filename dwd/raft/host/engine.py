@@ -22,10 +22,10 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Unavailable
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
-from dwd.raft.host.complaints import NO_REPLICA_HERE, Complaints
-from dwd.raft.host.disk_pace import DiskPace
+from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.hibernation import Hibernation
 from dwd.raft.host.persister import Persister
+from dwd.raft.host.rejections import NO_REPLICA_HERE, RejectionLog
 from dwd.raft.host.relays import vouched_for
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
@@ -56,14 +56,14 @@ class Engine:
         clock: Clock,
         options: HostOptions,
         transport: Transport,
-        complaints: Complaints,
+        rejections: RejectionLog,
         tasks: Tasks,
         on_fatal: Callable[[BaseException], None],
         on_tick: Callable[[float], None],
     ) -> None:
         self.replicas: dict[GroupId, Replica] = {}
         self.broken: dict[GroupId, Broken] = {}
-        self.pace = DiskPace(limit_seconds=options.slow_sync_seconds)
+        self.pace = DiskLatency(limit_seconds=options.slow_sync_seconds)
         self.departing = False
         """This node is about to stop."""
         self.standing_back = False
@@ -72,7 +72,7 @@ class Engine:
         self._clock = clock
         self._options = options
         self._transport = transport
-        self._complaints = complaints
+        self._rejections = rejections
         self._tasks = tasks
         self._on_fatal = on_fatal
         self._on_tick = on_tick
@@ -239,7 +239,7 @@ class Engine:
         broken = self.broken.get(group)
         for parcel in parcels:
             if not isinstance(parcel, Absent):
-                self._complaints.note(NO_REPLICA_HERE, group=group, source=parcel.source, node=node)
+                self._rejections.note(NO_REPLICA_HERE, group=group, source=parcel.source, node=node)
                 quarantined = broken is not None and broken.replica == parcel.target
                 reason = Absence.QUARANTINED if quarantined else Absence.UNKNOWN
                 absent = Absent(source=parcel.target, target=parcel.source, reason=reason)

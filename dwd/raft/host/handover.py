@@ -24,7 +24,7 @@ NOT_YET = frozenset({"raft.not_caught_up", "raft.no_heir"})
 
 
 @dataclass(slots=True, kw_only=True)
-class _Wish:
+class _PendingTransfer:
     """A transfer that cannot begin yet."""
 
     to: NodeId | None
@@ -39,7 +39,7 @@ class Handover:
     def __init__(self, group: GroupId) -> None:
         self._group = group
         self._waiting: list[tuple[float, asyncio.Future[NodeId]]] = []
-        self._wishes: list[_Wish] = []
+        self._pending: list[_PendingTransfer] = []
         self._target = NO_REPLICA
 
     def begin(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
@@ -49,7 +49,7 @@ class Handover:
         except SafetyRefused as refusal:
             if refusal.code not in NOT_YET:
                 raise
-            self._wishes.append(_Wish(to=to, deadline=deadline, future=future))
+            self._pending.append(_PendingTransfer(to=to, deadline=deadline, future=future))
         else:
             self._waiting.append((deadline, future))
 
@@ -69,24 +69,24 @@ class Handover:
 
     def _take_all(self) -> list[asyncio.Future[NodeId]]:
         waiting, self._waiting = self._waiting, []
-        wishes, self._wishes = self._wishes, []
-        return [*(future for _, future in waiting), *(wish.future for wish in wishes)]
+        pending, self._pending = self._pending, []
+        return [*(future for _, future in waiting), *(request.future for request in pending)]
 
     def _try_again(self, now: float, core: Node) -> None:
-        wishes, self._wishes = self._wishes, []
-        for wish in wishes:
-            wish.ticks_left -= 1
-            if wish.future.done():
+        pending, self._pending = self._pending, []
+        for request in pending:
+            request.ticks_left -= 1
+            if request.future.done():
                 continue
             try:
-                self._begin(core, wish.to)
+                self._begin(core, request.to)
             except DwError as error:
-                if error.code in NOT_YET and wish.ticks_left > 0 and now < wish.deadline:
-                    self._wishes.append(wish)
+                if error.code in NOT_YET and request.ticks_left > 0 and now < request.deadline:
+                    self._pending.append(request)
                 else:
-                    wish.future.set_exception(error)
+                    request.future.set_exception(error)
             else:
-                self._waiting.append((wish.deadline, wish.future))
+                self._waiting.append((request.deadline, request.future))
 
     def tick(self, now: float, core: Node) -> None:
         """Tell those whose time is over, or whose transfer this replica gave up: it leads on."""

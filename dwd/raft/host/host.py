@@ -18,33 +18,33 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
-from dwd.observability import tracing
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange, Member, Role, SnapshotMeta
 from dwd.raft.host.clock_guard import ClockGuard
 from dwd.raft.host.clocks import ClockProbe, PeerClocks
 from dwd.raft.host.compaction import Compaction
-from dwd.raft.host.complaints import Complaints
+from dwd.raft.host.context import HostContext
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.engine import Engine, stopped
+from dwd.raft.host.handler import PeerHandler
 from dwd.raft.host.host_view import HostView
 from dwd.raft.host.leadership import Leadership
 from dwd.raft.host.lifecycle import Lifecycle
 from dwd.raft.host.persister import Persister
-from dwd.raft.host.proposals import Wish
+from dwd.raft.host.proposals import ProposalBody
 from dwd.raft.host.quarantine import Quarantines
 from dwd.raft.host.reads import BOOT_BITS
-from dwd.raft.host.reception import Reception
+from dwd.raft.host.rejections import RejectionLog
 from dwd.raft.host.replica import Replica, quarantined
+from dwd.raft.host.shutdown import hand_over_all
 from dwd.raft.host.slow_disk import SlowDisk
-from dwd.raft.host.stopping import hand_over_all
-from dwd.raft.host.submitting import submit
-from dwd.raft.host.surroundings import Surroundings
+from dwd.raft.host.submit import submit
 from dwd.raft.host.transfers import Transfers, empty
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import Applied, LogStore, StateMachine
 from dwd.raft.status import CompactionReport
 from dwd.raft.transport import Transport
+from dwd.runtime.observability import tracing
 from dwd.runtime.serial import Lanes
 from dwd.runtime.tasks import Tasks
 
@@ -92,9 +92,9 @@ class Host(HostView):
         self._ticks = 0
         self._leaderships: dict[GroupId, Leadership] = {}
         self._tasks = Tasks("raft.host", self._task_failed)
-        complaints = Complaints(clock)
+        rejections = RejectionLog(clock)
         boot = rng.bits(BOOT_BITS)
-        self._engine = self._engine_of(boot, complaints)
+        self._engine = self._engine_of(boot, rejections)
         self._persister = Persister(
             log,
             clock,
@@ -111,7 +111,7 @@ class Host(HostView):
         self._probe = None if clocks is None else self._probe_of(clocks)
         self._lifecycle = Lifecycle(
             engine=self._engine,
-            around=self._surroundings(boot, options, complaints),
+            context=self._context_of(boot, options, rejections),
             machines=machines,
             discard_machine=discard_machine,
             leadership=self._leadership,
@@ -119,14 +119,14 @@ class Host(HostView):
             rng=rng,
         )
 
-    def _engine_of(self, boot: int, complaints: Complaints) -> Engine:
+    def _engine_of(self, boot: int, rejections: RejectionLog) -> Engine:
         return Engine(
             node=self._node,
             boot=boot,
             clock=self._clock,
             options=self._options,
             transport=self._transport,
-            complaints=complaints,
+            rejections=rejections,
             tasks=self._tasks,
             on_fatal=self._die,
             on_tick=self._housekeep,
@@ -165,9 +165,9 @@ class Host(HostView):
             hand_over=self._transfer,
         )
 
-    def _surroundings(self, boot: int, options: HostOptions, complaints: Complaints) -> Surroundings:
+    def _context_of(self, boot: int, options: HostOptions, rejections: RejectionLog) -> HostContext:
         engine = self._engine
-        return Surroundings(
+        return HostContext(
             node=self._node,
             boot=boot,
             clock=self._clock,
@@ -176,7 +176,7 @@ class Host(HostView):
             departing=lambda: engine.departing,
             standing_back=lambda: engine.standing_back or self._slow_disk.has_poor_links(),
             options=options,
-            complaints=complaints,
+            rejections=rejections,
             log=self._log,
             persister=self._persister,
             transport=self._transport,
@@ -192,7 +192,7 @@ class Host(HostView):
         await self._lanes.run(partial(empty, self._snapshots))
         self._transfers.keep_remains()
         await self._lifecycle.recover()
-        await self._transport.start(Reception(self._engine, self._copies, self._lifecycle))
+        await self._transport.start(PeerHandler(self._engine, self._copies, self._lifecycle))
         _ = self._tasks.spawn(self._engine.run(self._persister), name="loop")
         _ = self._tasks.spawn(self._engine.run_ticks(), name="ticks")
         if self._probe is not None:
@@ -353,7 +353,7 @@ class Host(HostView):
         """The group goes on elsewhere without the replica here, which may be replaced at any time."""
         self._lifecycle.give_up(group)
 
-    async def _propose(self, group: GroupId, wish: Wish, deadline: float) -> Applied:
+    async def _propose(self, group: GroupId, wish: ProposalBody, deadline: float) -> Applied:
         replica = self._replica(group)
         return await submit(replica, wish, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
 

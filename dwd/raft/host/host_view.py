@@ -9,11 +9,10 @@ from contextlib import ExitStack
 from dwd.base.clock import Clock
 from dwd.base.errors import NoSpace
 from dwd.base.ids import GroupId, LogIndex, NodeId
-from dwd.observability.metrics import Reading
 from dwd.raft.core.types import ZERO_INDEX, Role
 from dwd.raft.host.clock_guard import ClockGuard, ClockStatus
 from dwd.raft.host.copies import Copies
-from dwd.raft.host.disk_pace import DiskStatus
+from dwd.raft.host.disk_latency import DiskStatus
 from dwd.raft.host.engine import Engine
 from dwd.raft.host.leadership import Election, Leadership, LeadershipCallback
 from dwd.raft.host.report import describe
@@ -22,6 +21,7 @@ from dwd.raft.ports import LogStore
 from dwd.raft.status import GroupStatus
 from dwd.raft.telemetry import APPLY_LAG, FOLLOWER_LAG, GROUPS, TERM
 from dwd.raft.transport import Absence
+from dwd.runtime.observability.metrics import Reading
 
 
 class HostView:

@@ -19,7 +19,7 @@ from dwd.base.ids import GroupId
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.host.applier import Applier
-from dwd.raft.host.surroundings import Surroundings
+from dwd.raft.host.context import HostContext
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -38,14 +38,14 @@ class Installs:
         self,
         group: GroupId,
         applier: Applier,
-        around: Surroundings,
+        context: HostContext,
         *,
         installed: Callable[[SnapshotMeta, Sequence[Effects]], None],
         replaced: Callable[[SnapshotMeta], None],
     ) -> None:
         self._group = group
         self._applier = applier
-        self._around = around
+        self._context = context
         self._installed = installed
         self._replaced = replaced
         self._held: list[Effects] | None = None
@@ -81,12 +81,12 @@ class Installs:
         if fetched is None or fetched[0] != snapshot:
             raise InvariantViolation("the core installs a snapshot that was not fetched", group=self._group)
         self._held = [effects]
-        self._around.spawn(self._group, self._install(*fetched), name="install")
+        self._context.spawn(self._group, self._install(*fetched), name="install")
 
     def replace(self, snapshot: SnapshotMeta, path: Path) -> None:
         """Put the leader's state in the place of a quarantined one; log and vote stay as they are."""
         self._replacing = True
-        self._around.spawn(self._group, self._replace(snapshot, path), name="reseed")
+        self._context.spawn(self._group, self._replace(snapshot, path), name="reseed")
 
     async def _install(self, snapshot: SnapshotMeta, path: Path) -> None:
         await self._install_file(snapshot, path)

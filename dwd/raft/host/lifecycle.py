@@ -28,15 +28,15 @@ from dwd.raft.core.types import (
     SnapshotMeta,
 )
 from dwd.raft.host.applier import Applier
+from dwd.raft.host.context import HostContext
 from dwd.raft.host.engine import Broken, Engine, stopped
 from dwd.raft.host.leadership import Leadership
 from dwd.raft.host.open_machines import OpenMachines
 from dwd.raft.host.recovery import configurations, reconcile
 from dwd.raft.host.replica import Replica
-from dwd.raft.host.surroundings import Surroundings
 from dwd.raft.host.witness_machine import WitnessMachine
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog, StateMachine
-from dwd.raft.quorum_loss.reseat import settle
+from dwd.raft.quorum_loss.sole_voter import settle
 from dwd.runtime.serial import Lane, Lanes
 
 _log = structlog.get_logger("dwd.raft")
@@ -52,7 +52,7 @@ class Lifecycle:
         self,
         *,
         engine: Engine,
-        around: Surroundings,
+        context: HostContext,
         machines: Callable[[GroupId], StateMachine],
         discard_machine: Callable[[GroupId], None],
         leadership: Callable[[GroupId], Leadership],
@@ -60,30 +60,30 @@ class Lifecycle:
         rng: Rng,
     ) -> None:
         self._engine = engine
-        self._around = around
+        self._context = context
         self._machines = machines
         self._discard_machine = discard_machine
         self._leadership = leadership
         self._lanes = lanes
         self._rng = rng
         self._turns: dict[GroupId, asyncio.Lock] = {}
-        self._open_machines = OpenMachines(around.options.machines_open_max)
+        self._open_machines = OpenMachines(context.options.machines_open_max)
         self._lane_of: dict[GroupId, Lane] = {}
         self._given_up: set[GroupId] = set()
 
     async def recover(self) -> None:
         """Open every group the log knows. A broken one is kept aside, the others run."""
-        for log in tuple(self._around.log.recovered().values()):
+        for log in tuple(self._context.log.recovered().values()):
             async with self._turn(log.group):
                 await self._open_or_break(log)
-        self._around.log.release_recovered()
+        self._context.log.release_recovered()
 
     async def bootstrap(self, group: GroupId, configuration: Configuration) -> None:
-        own = configuration.on_node(self._around.node)
+        own = configuration.on_node(self._context.node)
         if own is None:
             raise InvalidArgument("raft.bootstrap", "the first configuration has no member on this node", group=group)
         async with self._turn(group):
-            if group in self._engine.replicas or group in self._engine.broken or group in self._around.log.recovered():
+            if group in self._engine.replicas or group in self._engine.broken or group in self._context.log.recovered():
                 return
             witness = own.role is MemberRole.WITNESS
             if not witness:
@@ -99,7 +99,7 @@ class Lifecycle:
             first = await self._lanes.run(make)
             hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
             write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
-            await self._around.log.write([write])
+            await self._context.log.write([write])
             await self._open(_reset_log(write))
             self._engine.replicas[group].core.hurry()
 
@@ -127,7 +127,7 @@ class Lifecycle:
                 await self._forget(group)
 
     async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
-        """The replica here goes on as `voter`, alone, with all its log holds (`dwd.raft.quorum_loss.reseat`).
+        """The replica here goes on as `voter`, alone, with all its log holds (`dwd.raft.quorum_loss.sole_voter`).
         Idempotent. Raises NotFound, Conflict, Busy.
         """
         async with self._turn(group):
@@ -143,12 +143,12 @@ class Lifecycle:
                 await present.applier.closed()
             if broken is None:
                 raise NotFound("raft.no_group", "this node has no replica of the group", group=group)
-            self._around.persister.forget(group)
+            self._context.persister.forget(group)
             lane = self._lanes.lane(f"group-{group}")
             machine = await lane.submit(partial(self._machines, group))
             try:
-                write = await settle(machine, lane, self._around.log, group=group, last=last, voter=voter, term=term)
-                await self._around.log.write([write])
+                write = await settle(machine, lane, self._context.log, group=group, last=last, voter=voter, term=term)
+                await self._context.log.write([write])
             finally:
                 lane.close(machine.close)
                 await lane.closed()
@@ -190,7 +190,7 @@ class Lifecycle:
         write = LogWrite(
             group=group, replica=replica, hard_state=hard_state, entries=entries, reset=EMPTY_SNAPSHOT, witness=witness
         )
-        await self._around.log.write([write])
+        await self._context.log.write([write])
         fresh = RecoveredLog(
             group=group,
             replica=replica,
@@ -224,7 +224,7 @@ class Lifecycle:
             log, write = reconcile(log, position)
             if write is not None:
                 _log.warning("log reset to the state machine", group=log.group)
-                await self._around.log.write([write])
+                await self._context.log.write([write])
             self._run(log, machine, position, lane)
         except BaseException:
             if machine is not None:
@@ -240,7 +240,7 @@ class Lifecycle:
         core = Node(
             group=log.group,
             replica=log.replica,
-            options=self._around.options.node_options(log.group),
+            options=self._context.options.node_options(log.group),
             rng=self._rng,
             hard_state=log.hard_state,
             snapshot=log.compacted,
@@ -249,7 +249,7 @@ class Lifecycle:
             applied_configuration=known[-1][1],
             tail_doubt=log.doubt is Doubt.TAIL,
             witness=log.witness,
-            clock=self._around.clock,
+            clock=self._context.clock,
         )
         applier = Applier(
             log.group,
@@ -257,11 +257,11 @@ class Lifecycle:
             lane,
             open_machines=self._open_machines,
             applied=position.index,
-            entries_max=self._around.options.apply_entries_max,
-            bytes_max=self._around.options.apply_bytes_max,
-            clock=self._around.clock,
+            entries_max=self._context.options.apply_entries_max,
+            bytes_max=self._context.options.apply_bytes_max,
+            clock=self._context.clock,
             on_applied=lambda entries, results: self._applied(log.group, entries, results),
-            on_failed=lambda error: self._around.fail(log.group, error),
+            on_failed=lambda error: self._context.fail(log.group, error),
         )
         self._engine.broken.pop(log.group, None)
         self._engine.replicas[log.group] = Replica(
@@ -271,9 +271,9 @@ class Lifecycle:
             applier=applier,
             leadership=self._leadership(log.group),
             configurations=known,
-            around=self._around,
+            context=self._context,
         )
-        self._around.stir(log.group)
+        self._context.stir(log.group)
 
     def _applied(self, group: GroupId, entries: Sequence[Entry], results: Sequence[object]) -> None:
         replica = self._engine.replicas.get(group)
@@ -287,15 +287,15 @@ class Lifecycle:
         if replica is not None:
             self._engine.close_replica(replica, stopped(group))
             await replica.applier.closed()
-        self._around.persister.forget(group)
-        await self._around.log.drop(group)
+        self._context.persister.forget(group)
+        await self._context.log.drop(group)
         await self._lanes.run(partial(self._discard_machine, group))
 
     def _in_use(self, replica: Replica) -> bool:
         """It leads, or heard a leader not long ago; or it holds something and has not run long enough to tell."""
-        options = self._around.options
+        options = self._context.options
         patience = 4 * options.election_ticks * options.tick_ms / 1000
-        since = self._around.clock.monotonic() - patience
+        since = self._context.clock.monotonic() - patience
         waiting = replica.began > since and replica.core.status().last > 0
         return replica.dormant or replica.soft.role is Role.LEADER or replica.heard_leader > since or waiting
 

@@ -10,8 +10,8 @@ from dwd.base.ids import GroupId, ReplicaId
 from dwd.raft.core.effects import Effects, Fetch
 from dwd.raft.core.node import Node
 from dwd.raft.core.types import Entry
+from dwd.raft.host.context import HostContext
 from dwd.raft.host.routes import Routes
-from dwd.raft.host.surroundings import Surroundings
 from dwd.raft.ports import LogWrite
 
 FETCH_RETRY_SECONDS = 0.1
@@ -20,12 +20,12 @@ FETCH_RETRY_SECONDS = 0.1
 class LogWork:
     """Tells the core what is durable and what was read; after `close` it tells nothing more."""
 
-    def __init__(self, group: GroupId, replica: ReplicaId, core: Node, routes: Routes, around: Surroundings) -> None:
+    def __init__(self, group: GroupId, replica: ReplicaId, core: Node, routes: Routes, context: HostContext) -> None:
         self._group = group
         self._replica = replica
         self._core = core
         self._routes = routes
-        self._around = around
+        self._context = context
         self._closed = False
         self.writes = 0
         """Under way, or queued."""
@@ -45,11 +45,11 @@ class LogWork:
                 tail_confirmed=effects.tail_confirmed,
             )
             self.writes += 1
-            self._around.persister.queue(write, partial(self._durable, effects))
+            self._context.persister.queue(write, partial(self._durable, effects))
         elif self.writes:
             if effects.messages_durable:
                 self.writes += 1
-                self._around.persister.queue(None, partial(self._durable, effects))
+                self._context.persister.queue(None, partial(self._durable, effects))
         else:
             self._core.persisted(effects.write)
             if effects.messages_durable:
@@ -57,7 +57,7 @@ class LogWork:
 
     def fetch(self, fetch: Fetch) -> None:
         """Read entries that have left the core's memory."""
-        self._around.spawn(self._group, self._fetch(fetch), name="fetch")
+        self._context.spawn(self._group, self._fetch(fetch), name="fetch")
 
     def _durable(self, effects: Effects) -> None:
         self.writes -= 1
@@ -68,19 +68,19 @@ class LogWork:
         try:
             self._core.persisted(effects.write)
         except (InvariantViolation, Corrupt) as error:
-            self._around.fail(self._group, error)
+            self._context.fail(self._group, error)
         else:
-            self._around.stir(self._group)
+            self._context.stir(self._group)
 
     async def _fetch(self, fetch: Fetch) -> None:
         entries: tuple[Entry, ...] | None = None
         while entries is None and not self._closed:
             try:
-                entries = await self._around.log.read(self._group, fetch.first, fetch.last, fetch.bytes_max)
+                entries = await self._context.log.read(self._group, fetch.first, fetch.last, fetch.bytes_max)
             except NotFound:
                 entries = ()
             except Busy:  # no descriptor for the segment: the follower waits for these entries and no others
                 await asyncio.sleep(FETCH_RETRY_SECONDS)
         if entries is not None and not self._closed:
             self._core.fetched(fetch.target, entries)
-            self._around.stir(self._group)
+            self._context.stir(self._group)

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from typing import Protocol
 
 
-class Restful(Protocol):
+class Evictable(Protocol):
     def rest(self) -> None:
         """Close the files after what is under way. Does not wait."""
         ...
@@ -19,12 +19,12 @@ class Restful(Protocol):
 class OpenMachines:
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._open: OrderedDict[int, Restful] = OrderedDict()
+        self._open: OrderedDict[int, Evictable] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def used(self, machine: Restful) -> None:
+    def used(self, machine: Evictable) -> None:
         """It is open from now on; the one that was not used for longest may have to close."""
         self._open[id(machine)] = machine
         self._open.move_to_end(id(machine))
@@ -32,5 +32,5 @@ class OpenMachines:
             _, oldest = self._open.popitem(last=False)
             oldest.rest()
 
-    def closed(self, machine: Restful) -> None:
+    def closed(self, machine: Evictable) -> None:
         self._open.pop(id(machine), None)

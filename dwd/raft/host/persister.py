@@ -24,7 +24,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, NoSpace
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.units import MIB
-from dwd.raft.host.disk_pace import DiskPace
+from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.ports import LogStore, LogWrite
 from dwd.raft.telemetry import PERSIST_SECONDS
 from dwd.runtime.tasks import Tasks
@@ -38,7 +38,7 @@ REMEMBERED_WRITES = 256
 _log = structlog.get_logger("dwd.raft")
 
 
-class _Fate(Enum):
+class _WriteState(Enum):
     OPEN = "open"
     DURABLE = "durable"
     REFUSED = "refused"
@@ -51,7 +51,7 @@ class _Batch:
         self.writes: list[LogWrite] = []
         self.callbacks: list[Callable[[], None]] = []
         self.bytes = 0
-        self.fate = _Fate.OPEN
+        self.fate = _WriteState.OPEN
 
 
 class Persister:
@@ -67,7 +67,7 @@ class Persister:
         *,
         in_flight_max: int,
         stir: Callable[[GroupId], None],
-        pace: DiskPace | None = None,
+        pace: DiskLatency | None = None,
     ) -> None:
         self._log = log
         self._clock = clock
@@ -117,7 +117,7 @@ class Persister:
             if batch.writes:
                 self._write(batch)
             else:
-                self._ended(batch, _Fate.DURABLE)
+                self._ended(batch, _WriteState.DURABLE)
 
     def written(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
         """Returns when the write of that entry began and ended, if it was among the latest. Traces show that."""
@@ -138,7 +138,7 @@ class Persister:
             written = self._log.write(batch.writes)
         except (NoSpace, Busy) as error:
             self._refuse(error)
-            self._ended(batch, _Fate.REFUSED)
+            self._ended(batch, _WriteState.REFUSED)
         else:
             task = self._tasks.spawn(self._written(batch, written, began), name="persist")
             task.add_done_callback(lambda _: written.close())  # had it been cancelled before it began
@@ -148,7 +148,7 @@ class Persister:
             await written
         except (NoSpace, Busy) as error:
             self._refuse(error)
-            self._ended(batch, _Fate.REFUSED)
+            self._ended(batch, _WriteState.REFUSED)
             return
         now = self._clock.monotonic()
         PERSIST_SECONDS.record(now - began)
@@ -157,7 +157,7 @@ class Persister:
                 self._recent.append((write.group, write.entries[0].index, write.entries[-1].index, began, now))
         if self._pace is not None:
             self._pace.note(now - began, now)
-        self._ended(batch, _Fate.DURABLE)
+        self._ended(batch, _WriteState.DURABLE)
 
     def _refuse(self, error: NoSpace | Busy) -> None:
         self._refused = True
@@ -167,16 +167,16 @@ class Persister:
             self.refusal, self.refused_at = error, self._clock.monotonic()
             _log.error("the log's disk is full: nothing is written until there is space", error=error.message)
 
-    def _ended(self, batch: _Batch, fate: _Fate) -> None:
+    def _ended(self, batch: _Batch, fate: _WriteState) -> None:
         batch.fate = fate
-        while self._in_flight and self._in_flight[0].fate is _Fate.DURABLE:
+        while self._in_flight and self._in_flight[0].fate is _WriteState.DURABLE:
             first = self._in_flight.popleft()
             if first.writes and self.refusal is not None:
                 self.refusal = None
                 _log.info("the log's disk has space again")
             for done in first.callbacks:
                 done()
-        if self._refused and all(waiting.fate is not _Fate.OPEN for waiting in self._in_flight):
+        if self._refused and all(waiting.fate is not _WriteState.OPEN for waiting in self._in_flight):
             self._take_back()
         starved, self._starved = self._starved, set()
         for group in starved:
@@ -186,7 +186,7 @@ class Persister:
     def _take_back(self) -> None:
         """Everything from the first refused write on is pending again."""
         for batch in self._in_flight:
-            batch.fate = _Fate.OPEN
+            batch.fate = _WriteState.OPEN
         self._pending.extendleft(reversed(self._in_flight))
         self._in_flight.clear()
         self._refused = False

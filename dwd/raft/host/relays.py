@@ -28,7 +28,7 @@ def vouched_for(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]
         yield from (node for node in map(replica.node_of, named) if node != NO_NODE)
 
 
-def fellows(replica: Replica) -> list[NodeId]:
+def reference_nodes(replica: Replica) -> list[NodeId]:
     """Return the nodes with which this one compares its clock and its disk, for the sake of one group.
 
     They are the voters. A learner in a tree takes the members after it instead, or all learners would turn to the same

@@ -20,7 +20,7 @@ from dwd.raft.core.messages import Heartbeat, ReadRequest, SnapshotOffer
 from dwd.raft.core.node import Node
 from dwd.raft.core.types import EMPTY_SNAPSHOT, NO_REPLICA, Configuration, Entry, EntryKind, Role, SnapshotMeta
 from dwd.raft.host.applier import Applier
-from dwd.raft.host.complaints import WRONG_NODE
+from dwd.raft.host.context import HostContext
 from dwd.raft.host.handover import Handover
 from dwd.raft.host.installs import Installs
 from dwd.raft.host.joint_waits import JointWaits
@@ -28,8 +28,8 @@ from dwd.raft.host.leadership import NO_NODE, Leadership
 from dwd.raft.host.log_work import LogWork
 from dwd.raft.host.proposals import Proposal, Proposals
 from dwd.raft.host.reads import Reads
+from dwd.raft.host.rejections import WRONG_NODE
 from dwd.raft.host.routes import Routes
-from dwd.raft.host.surroundings import Surroundings
 from dwd.raft.telemetry import LEADER_CHANGES, PROPOSALS, RESEEDED
 from dwd.raft.transport import Absence, Absent, Beat, Nap, NapReply, Pace, Parcel
 
@@ -50,9 +50,9 @@ class Replica:
         applier: Applier,
         leadership: Leadership,
         configurations: list[tuple[LogIndex, Configuration]],
-        around: Surroundings,
+        context: HostContext,
     ) -> None:
-        options = around.options
+        options = context.options
         self.group = group
         self.id = replica
         self.core = core
@@ -66,7 +66,7 @@ class Replica:
         self.reads = Reads(
             group,
             limit=options.reads_max,
-            boot=around.boot,
+            boot=context.boot,
             round_seconds=options.tick_ms * options.election_ticks / 1000,
         )
         self.quarantined: str | None = applier.machine.quarantined()
@@ -74,7 +74,7 @@ class Replica:
         self.alarm: str | None = None
         self.absent: dict[ReplicaId, Absence] = {}
         """Replicas whose node said that it cannot speak for them, until they speak."""
-        self.began = around.clock.monotonic()
+        self.began = context.clock.monotonic()
         self.heard_leader = float("-inf")
         self.led_at = float("-inf")
         """When it was the leader itself last."""
@@ -83,10 +83,10 @@ class Replica:
         """It rests, or asks others to: it is not ticked."""
         self.used_at = self.began
         """When anybody last wanted anything of it."""
-        self._routes = Routes(group, around.transport)
-        self._around = around
-        self.log_work = LogWork(group, replica, core, self._routes, around)
-        self.installs = Installs(group, applier, around, installed=self._installed, replaced=self._state_replaced)
+        self._routes = Routes(group, context.transport)
+        self._context = context
+        self.log_work = LogWork(group, replica, core, self._routes, context)
+        self.installs = Installs(group, applier, context, installed=self._installed, replaced=self._state_replaced)
         self.witness = core.status().witness
         self._nodes: dict[ReplicaId, NodeId] = {}
         """Where the members live, by the configuration in force."""
@@ -97,19 +97,19 @@ class Replica:
     def receive(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             if self._nodes.get(parcel.source, node) != node:
-                self._around.complaints.note(WRONG_NODE, group=self.group, source=parcel.source, node=node)
+                self._context.rejections.note(WRONG_NODE, group=self.group, source=parcel.source, node=node)
             elif parcel.target != self.id:
                 self._routes.refuse(node, parcel)
             elif isinstance(parcel, Absent):
                 self._note_absence(parcel)
             elif isinstance(parcel, Nap | NapReply):
-                self._around.nap(self.group, node, parcel)
+                self._context.nap(self.group, node, parcel)
             elif not isinstance(parcel, Beat | Pace):
                 self._routes.heard(parcel.source, node)
                 if self.absent:
                     self.absent.pop(parcel.source, None)
                 if parcel.source == self.soft.leader or (isinstance(parcel, Heartbeat) and parcel.leader):
-                    self.heard_leader = self._around.clock.monotonic()
+                    self.heard_leader = self._context.clock.monotonic()
                 if isinstance(parcel, ReadRequest):
                     self.used()
                 self.core.step(parcel)
@@ -127,16 +127,16 @@ class Replica:
 
     def used(self) -> None:
         """Somebody wanted something: it does not rest for a while."""
-        self.used_at = self._around.clock.monotonic()
+        self.used_at = self._context.clock.monotonic()
 
     def tick(self, now: float, missed: int) -> None:
         self.heed_clock(now)
-        self.core.allow_relays(allowed=self.applier.machine.version() >= self._around.options.relay_version)
+        self.core.allow_relays(allowed=self.applier.machine.version() >= self._context.options.relay_version)
         if self.soft.role is Role.LEADER:
             self.led_at = now
         if self.quarantined is not None:
             self._ask_for_state()
-        late = (self._around.pace.slow or self._around.standing_back()) and self.soft.role is not Role.LEADER
+        late = (self._context.pace.slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
         self.core.tick(hindered=late or self.hindrance() is not None, missed=missed)
         self.proposals.overdue(now)
         self.handover.tick(now, self.core)
@@ -153,9 +153,9 @@ class Replica:
                 elif (
                     self.core.transferring == NO_REPLICA
                     and self.proposals.round_due()
-                    and self._around.persister.admits(self.group)
+                    and self._context.persister.admits(self.group)
                 ):
-                    self._propose(self.proposals.hand_over(self._around.options.propose_batch_max))
+                    self._propose(self.proposals.hand_over(self._context.options.propose_batch_max))
             if self.reads.waiting():
                 self.used()
                 self._begin_reads()
@@ -165,7 +165,7 @@ class Replica:
 
     def _begin_reads(self) -> None:
         """Hand the core this node's reads. They gather by themselves: while a round is out the rest waits."""
-        read = self.reads.begin_round(self._around.clock.monotonic())
+        read = self.reads.begin_round(self._context.clock.monotonic())
         if read is not None:
             self.core.read_index(read)
 
@@ -190,7 +190,7 @@ class Replica:
         for fetch in effects.fetches:
             self.log_work.fetch(fetch)
         if effects.offer is not None:
-            self._around.fetch_snapshot(self.group, effects.offer)
+            self._context.fetch_snapshot(self.group, effects.offer)
 
     def _answer(self, effects: Effects) -> None:
         """What callers are told. Acceptances before a loss of leadership, which turns them into unknown outcomes."""
@@ -207,7 +207,7 @@ class Replica:
         if effects.reads_refused:
             self.reads.refused(effects.reads_refused)
         for drop in effects.dropped:
-            self._around.complaints.note(
+            self._context.rejections.note(
                 drop.refusal, group=self.group, source=drop.source, node=self.node_of(drop.source), count=drop.count
             )
 
@@ -232,7 +232,7 @@ class Replica:
             self._persist(effects)
         self.reads.applied(self.applier.applied)
         _log.info("snapshot installed", **self.names(), index=snapshot.index)
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def _state_replaced(self, snapshot: SnapshotMeta) -> None:
         if self.closed:
@@ -240,7 +240,7 @@ class Replica:
         self.configurations += self.core.machine_replaced(snapshot)
         self._end_quarantine()
         self.reads.applied(self.applier.applied)
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def _ask_for_state(self) -> None:
         """Have the leader's state fetched, as if it had been offered. Asked again and again: it changes nothing while
@@ -250,7 +250,7 @@ class Replica:
         if leader not in (NO_REPLICA, self.id) and not self.installs.under_way:
             wanted = replace(EMPTY_SNAPSHOT, index=self.applier.applied)
             offer = SnapshotOffer(source=leader, target=self.id, term=self.soft.term, snapshot=wanted)
-            self._around.fetch_snapshot(self.group, offer)
+            self._context.fetch_snapshot(self.group, offer)
 
     def _end_quarantine(self) -> None:
         """A snapshot has replaced the state."""
@@ -266,7 +266,7 @@ class Replica:
         self.applier.halt()
         self.reads.close(quarantined(self.group))
         self.core.allow_leading(allowed=False)
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def _soft_state(self, soft: SoftState) -> None:
         led = self.soft.role is Role.LEADER
@@ -290,7 +290,7 @@ class Replica:
 
     def _propose(self, proposals: list[Proposal]) -> None:
         self.used()
-        unix_ms = self._around.guard.unix_ms()
+        unix_ms = self._context.guard.unix_ms()
         commands = [(proposal.id, proposal.wish) for proposal in proposals if isinstance(proposal.wish, bytes)]
         if commands:
             PROPOSALS.add(len(commands), group=self.group)
@@ -303,17 +303,17 @@ class Replica:
         """A wrong clock keeps this replica from leading, unless nobody else could; a quarantine does in any case."""
         _, configuration = self.configurations[-1]
         leads = self.soft.role is Role.LEADER
-        unfit = self._around.guard.bars(now, leads=leads) or (self._around.departing() and not leads)
+        unfit = self._context.guard.bars(now, leads=leads) or (self._context.departing() and not leads)
         barred = unfit and len(configuration.voters()) > 1
         self.core.allow_leading(allowed=self.quarantined is None and not barred)
 
     def hindrance(self) -> NoSpace | Busy | None:
         """What keeps this replica from writing its log or its state."""
-        return self._around.persister.refusal or self.applier.refusal
+        return self._context.persister.refusal or self.applier.refusal
 
     def hindered_since(self) -> tuple[NoSpace | Busy, float] | None:
         """The hindrance, and the moment on the monotonic clock at which it began."""
-        for writer in (self._around.persister, self.applier):
+        for writer in (self._context.persister, self.applier):
             if writer.refusal is not None:
                 return writer.refusal, writer.refused_at
         return None
@@ -332,9 +332,9 @@ class Replica:
         try:
             self.core.applied(entries[-1].index)
         except (InvariantViolation, Corrupt) as error:
-            self._around.fail(self.group, error)
+            self._context.fail(self.group, error)
         else:
-            self._around.stir(self.group)
+            self._context.stir(self.group)
 
     def configurations_from(self) -> LogIndex:
         """The log's compacted position."""
@@ -345,7 +345,7 @@ class Replica:
         self.core.compacted(position)
         later = [known for known in self.configurations if known[0] > position.index]
         self.configurations[:] = [(position.index, position.configuration), *later]
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def snapshot_fetched(self, meta: SnapshotMeta, path: Path) -> None:
         """The offer's file is here. It is consumed, or deleted if it is no longer wanted."""
@@ -361,11 +361,11 @@ class Replica:
 
     def snapshot_abandoned(self) -> None:
         self.core.snapshot_abandoned()
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def snapshot_sent(self, target: ReplicaId, *, ok: bool) -> None:
         self.core.report_snapshot(target, ok=ok)
-        self._around.stir(self.group)
+        self._context.stir(self.group)
 
     def names(self) -> dict[str, int]:
         """For log lines, which name this node anyway."""

@@ -14,9 +14,9 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
-from dwd.raft.host.disk_pace import DiskPace
+from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.engine import Engine
-from dwd.raft.host.relays import fellows
+from dwd.raft.host.relays import reference_nodes
 from dwd.raft.telemetry import DISK_SLOW, HANDED_OVER, SYNC_P99_SECONDS
 from dwd.raft.transport import NODES, Pace, Transport
 
@@ -35,7 +35,7 @@ class SlowDisk:
         self,
         *,
         node: NodeId,
-        pace: DiskPace,
+        pace: DiskLatency,
         clock: Clock,
         engine: Engine,
         transport: Transport,
@@ -83,7 +83,7 @@ class SlowDisk:
         found: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             if not replica.dormant:
-                found.update(fellows(replica))
+                found.update(reference_nodes(replica))
         return found - {self._node}
 
     def _give_away(self, now: float) -> None:

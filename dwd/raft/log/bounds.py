@@ -13,10 +13,10 @@ from typing import assert_never
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.base.units import MIB
-from dwd.journal.frames import Frame
 from dwd.raft.core.types import EMPTY_HARD_STATE, EMPTY_SNAPSHOT, ZERO_INDEX, ZERO_TERM, HardState, SnapshotMeta
 from dwd.raft.log.records import RECORDS_VERSION, GroupOpening, opening_frames
 from dwd.raft.ports import Doubt, LogWrite
+from dwd.runtime.journal.frames import Frame
 
 SEGMENT_BYTES = 64 * MIB
 

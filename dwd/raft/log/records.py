@@ -29,10 +29,10 @@ from dwd.base.errors import Corrupt, InvalidArgument, InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.units import KIB, MIB
-from dwd.journal.frames import FRAME_BYTES_MAX, Frame
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.types import Entry, EntryKind, HardState, SnapshotMeta
 from dwd.raft.ports import Doubt, LogWrite
+from dwd.runtime.journal.frames import FRAME_BYTES_MAX, Frame
 
 RECORDS_VERSION = 1
 ENTRY_PAYLOAD_BYTES_MAX = 4 * MIB

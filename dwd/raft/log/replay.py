@@ -17,9 +17,6 @@ from dataclasses import dataclass, field
 
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import GroupId, ReplicaId
-from dwd.journal.frames import FrameHeader
-from dwd.journal.recovery import Damage, Recovery, SegmentBegun, Verdict
-from dwd.journal.scan import ScannedBatch
 from dwd.raft.core.types import Entry
 from dwd.raft.log.bounds import GroupBounds
 from dwd.raft.log.index import GroupIndex
@@ -33,6 +30,9 @@ from dwd.raft.log.records import (
     decode_write,
 )
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
+from dwd.runtime.journal.frames import FrameHeader
+from dwd.runtime.journal.recovery import Damage, DamageKind, Recovery, SegmentBegun
+from dwd.runtime.journal.scan import ScannedBatch
 
 
 @dataclass(slots=True, kw_only=True)
@@ -214,7 +214,7 @@ class Replay:
 
     def _damage(self, damage: Damage) -> None:
         self.damages.append(damage)
-        doubt = Doubt.TAIL if damage.verdict is Verdict.TORN else Doubt.CORRUPT
+        doubt = Doubt.TAIL if damage.verdict is DamageKind.TORN else Doubt.CORRUPT
         if damage.frames is None:
             self._blind = True
             for group in self._groups.values():

@@ -22,18 +22,18 @@ from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.units import MIB
-from dwd.journal.frames import Frame, Position, frame_bytes
-from dwd.journal.reader import JournalReader
-from dwd.journal.recovery import remove_durably
-from dwd.journal.writer import BATCH_TARGET_BYTES, QUEUE_BYTES_MAX, GroupCommitWriter
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Entry, SnapshotMeta
 from dwd.raft.log.bounds import SEGMENT_BYTES, Compaction, LogNote, LogSegments, Removal
 from dwd.raft.log.index import GroupIndex, Run
-from dwd.raft.log.opening import Opened, open_log
 from dwd.raft.log.recent import RecentEntries
 from dwd.raft.log.records import compacted_frame, decode_entry, dropped_frame, encode_write, split_write
+from dwd.raft.log.startup import Opened, open_log
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.runtime.files import Files
+from dwd.runtime.journal.frames import Frame, Position, frame_bytes
+from dwd.runtime.journal.reader import JournalReader
+from dwd.runtime.journal.recovery import remove_durably
+from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, QUEUE_BYTES_MAX, GroupCommitWriter
 from dwd.runtime.mailbox import StartWorker, start_thread
 
 _log = structlog.get_logger("dwd.raft.log")

@@ -25,9 +25,9 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, SafetyRefused, VersionRefused
 from dwd.base.ids import NodeId, hex_id
-from dwd.observability.metrics import Audience, counter
-from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, Order, decode_order, encode_order
+from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, RecoveryOrder, decode_order, encode_order
 from dwd.runtime.files import Files
+from dwd.runtime.observability.metrics import Audience, counter
 
 FORMAT = 1
 TELL_SECONDS = 60.0
@@ -43,7 +43,7 @@ REFUSED = counter(
 _log = structlog.get_logger("dwd.raft")
 
 
-class Verdict(Enum):
+class EpochAction(Enum):
     """What to do with a message, given its recovery epoch."""
 
     ACCEPT = "accept"
@@ -59,9 +59,9 @@ class Record:
     epoch: int = 0
     fenced_by: int = 0
     """The epoch of the cluster that went on without this node; 0: it did not."""
-    order: Order | None = None
+    order: RecoveryOrder | None = None
     """Written down, not carried out yet."""
-    done: Order | None = None
+    done: RecoveryOrder | None = None
     """The last one carried out here."""
 
 
@@ -97,11 +97,11 @@ class Epochs:
         return self._record.epoch
 
     @property
-    def order(self) -> Order | None:
+    def order(self) -> RecoveryOrder | None:
         return self._record.order
 
     @property
-    def done(self) -> Order | None:
+    def done(self) -> RecoveryOrder | None:
         return self._record.done
 
     def require_unfenced(self) -> None:
@@ -109,31 +109,31 @@ class Epochs:
         if self._record.fenced_by:
             raise fenced(self._record.epoch, self._record.fenced_by, self._path)
 
-    async def judge(self, peer: NodeId, epoch: int) -> Verdict:
+    async def judge(self, peer: NodeId, epoch: int) -> EpochAction:
         """Something came from `peer` under `epoch`."""
         if epoch == self._record.epoch:
-            return Verdict.ACCEPT
+            return EpochAction.ACCEPT
         return await self._judge(peer, epoch)
 
-    async def _judge(self, peer: NodeId, epoch: int) -> Verdict:
+    async def _judge(self, peer: NodeId, epoch: int) -> EpochAction:
         async with self._lock:
             record = self._record
             if epoch == record.epoch:
-                return Verdict.ACCEPT
+                return EpochAction.ACCEPT
             if epoch < record.epoch:
                 self._tell(peer, epoch, "a node of an older recovery epoch is refused: it has to be wiped")
-                return Verdict.REFUSE_OLD
+                return EpochAction.REFUSE_OLD
             if record.order is None or record.order.epoch != epoch:
                 if self._holds():
                     await self._fence(peer, epoch)
-                    return Verdict.REFUSE
+                    return EpochAction.REFUSE
                 await self._save(Record(epoch=epoch))
                 _log.info("recovery epoch taken over", epoch=epoch_name(epoch), peer=hex_id(peer))
-                return Verdict.ACCEPT
+                return EpochAction.ACCEPT
         await self._obey()
-        return Verdict.ACCEPT if epoch == self._record.epoch else Verdict.REFUSE
+        return EpochAction.ACCEPT if epoch == self._record.epoch else EpochAction.REFUSE
 
-    async def prepare(self, order: Order) -> None:
+    async def prepare(self, order: RecoveryOrder) -> None:
         """Write an order down. Raises Conflict when it begins at another epoch than this node's."""
         async with self._lock:
             record = self._record
@@ -148,7 +148,7 @@ class Epochs:
                 )
             await self._save(Record(epoch=record.epoch, order=order, done=record.done))
 
-    async def commit(self, order: Order) -> None:
+    async def commit(self, order: RecoveryOrder) -> None:
         """The order was carried out here: speak under its epoch from now on."""
         async with self._lock:
             if self._record.epoch < order.epoch:
@@ -206,7 +206,7 @@ def _nobody_ends(error: BaseException) -> None:
 
 
 def _document(record: Record) -> dict[str, Any]:
-    def told(order: Order | None) -> Any:
+    def told(order: RecoveryOrder | None) -> Any:
         return None if order is None else json.loads(encode_order(order))
 
     return {

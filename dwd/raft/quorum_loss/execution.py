@@ -15,8 +15,8 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, LogIndex, NodeId, Term
 from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.quorum_loss.epochs import Epochs, epoch_name
-from dwd.raft.quorum_loss.plan import BROKEN, NodeReport, Order, ReplicaReport, Seat
-from dwd.raft.quorum_loss.reseat import only_voter
+from dwd.raft.quorum_loss.plan import BROKEN, GroupMember, NodeReport, RecoveryOrder, ReplicaReport
+from dwd.raft.quorum_loss.sole_voter import only_voter
 from dwd.raft.status import GroupStatus
 
 HEARD_SECONDS = 3.0
@@ -24,7 +24,7 @@ HEARD_SECONDS = 3.0
 _log = structlog.get_logger("dwd.raft")
 
 
-class Reseating(Protocol):
+class RecoveryHost(Protocol):
     """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
 
     def groups(self) -> tuple[GroupId, ...]: ...
@@ -41,7 +41,7 @@ class Reseating(Protocol):
 class Execution:
     """One a node."""
 
-    def __init__(self, node: NodeId, host: Reseating, epochs: Epochs) -> None:
+    def __init__(self, node: NodeId, host: RecoveryHost, epochs: Epochs) -> None:
         self._node = node
         self._host = host
         self._epochs = epochs
@@ -51,7 +51,7 @@ class Execution:
     def epoch(self) -> int:
         return self._epochs.current
 
-    def orders(self) -> tuple[Order, ...]:
+    def orders(self) -> tuple[RecoveryOrder, ...]:
         """The one carried out last, and the one that is to be."""
         return tuple(order for order in (self._epochs.done, self._epochs.order) if order is not None)
 
@@ -60,7 +60,7 @@ class Execution:
         heard = self._host.heard_within(HEARD_SECONDS)
         return NodeReport(node=self._node, epoch=self._epochs.current, replicas=replicas, heard=heard)
 
-    async def prepare(self, order: Order) -> None:
+    async def prepare(self, order: RecoveryOrder) -> None:
         """Write it down. Raises Conflict when what is here is not what the plan was made from."""
         async with self._lock:
             if self._epochs.current != order.epoch:
@@ -90,7 +90,7 @@ class Execution:
                 ordered_by=order.ordered_by,
             )
 
-    def _check(self, order: Order) -> None:
+    def _check(self, order: RecoveryOrder) -> None:
         here = {replica.group: replica for replica in self.report().replicas}
         new = {one.group: one.replica for one in order.on(self._node)}
         for plan in order.plan.groups:
@@ -109,7 +109,7 @@ class Execution:
                 )
 
 
-def _is_half_done(found: ReplicaReport, order: Order) -> bool:
+def _is_half_done(found: ReplicaReport, order: RecoveryOrder) -> bool:
     """The group goes on by this order already. Here it was interrupted between the state machine and the log; or it was
     carried on elsewhere, and has replaced the replica that was given up here.
     """
@@ -130,7 +130,7 @@ def _report(status: GroupStatus) -> ReplicaReport:
         doubtful=status.tail_doubt,
         unfit=_unfit(status),
         members=tuple(
-            Seat(
+            GroupMember(
                 node=member.node,
                 replica=member.replica,
                 votes=member.role is not MemberRole.LEARNER and member.replica not in configuration.leaving,

@@ -1,7 +1,7 @@
 """What can be saved when quorums are gone for good, decided from what the surviving nodes say. Pure.
 
 A group is *alive* if a leader leads it, or if its voters that answer could elect one: a majority of them free of doubt
-about their logs, or all of them (`dwd.raft.core.doubt`). One that is not is *lost*: the replica with the most
+about their logs, or all of them (`dwd.raft.core.unverified_tail`). One that is not is *lost*: the replica with the most
 up-to-date log, by (last term, last index), carries it on alone under a new replica id, and new members are added to it
 as to any other group. What that log holds is kept, whether it was ever committed or not; what it lacks is lost.
 
@@ -30,7 +30,7 @@ EPOCH_CHANCE_BITS = 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Seat:
+class GroupMember:
     """A member of a group: its node, its replica id, and whether it votes."""
 
     node: NodeId
@@ -53,7 +53,7 @@ class ReplicaReport:
     """Its log lost its tail: it may lack what it acknowledged."""
     unfit: str
     """Why it cannot carry the group on (broken, quarantined, without data); empty when it can."""
-    members: tuple[Seat, ...]
+    members: tuple[GroupMember, ...]
     outgoing: tuple[ReplicaId, ...]
 
 
@@ -85,7 +85,7 @@ class GroupPlan:
     """What becomes of one lost group. `chosen` 0: nobody can carry it on."""
 
     group: GroupId
-    voters: tuple[Seat, ...]
+    voters: tuple[GroupMember, ...]
     """Of the newest configuration that any survivor knows, the outgoing ones too."""
     survivors: tuple[Survivor, ...]
     chosen: NodeId
@@ -195,7 +195,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
         )
         for node, r in replicas
     )
-    voters: tuple[Seat, ...] = ()
+    voters: tuple[GroupMember, ...] = ()
     halves: list[set[ReplicaId]] = []
     if replicas:
         newest = _newest(replicas)
@@ -229,7 +229,7 @@ class Installation:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class RecoveryOrder:
     """The instructions that every survivor persists before any acts. They are enough for a node to continue alone."""
 
     epoch: int
@@ -259,7 +259,7 @@ def decode_report(encoded: bytes) -> NodeReport:
             ReplicaReport(
                 **{
                     **replica,
-                    "members": tuple(Seat(**seat) for seat in replica["members"]),
+                    "members": tuple(GroupMember(**seat) for seat in replica["members"]),
                     "outgoing": tuple(replica["outgoing"]),
                 }
             )
@@ -275,16 +275,16 @@ def decode_report(encoded: bytes) -> NodeReport:
         raise Corrupt("raft.recovery_report", "a node's report cannot be read") from error
 
 
-def encode_order(order: Order) -> bytes:
+def encode_order(order: RecoveryOrder) -> bytes:
     return json.dumps(asdict(order), sort_keys=True).encode()
 
 
-def decode_order(encoded: bytes) -> Order:
+def decode_order(encoded: bytes) -> RecoveryOrder:
     """Raises Corrupt."""
     try:
         document = json.loads(encoded)
         plan = document["plan"]
-        return Order(
+        return RecoveryOrder(
             epoch=int(document["epoch"]),
             plan=RecoveryPlan(
                 epoch=plan["epoch"],
@@ -305,7 +305,7 @@ def _group_of(document: Any) -> GroupPlan:
     return GroupPlan(
         **{
             **document,
-            "voters": tuple(Seat(**seat) for seat in document["voters"]),
+            "voters": tuple(GroupMember(**seat) for seat in document["voters"]),
             "survivors": tuple(Survivor(**survivor) for survivor in document["survivors"]),
         }
     )

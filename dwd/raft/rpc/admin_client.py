@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
 from dwd.pb.raft.v1 import raft_pb2 as pb
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 from dwd.raft.quorum_loss.epochs import Epochs
-from dwd.rpc.calls import call
-from dwd.rpc.channels import Channels
 
 ADMIN_SECONDS = 10.0
 

@@ -8,11 +8,11 @@ import grpc
 
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.server import RpcServer
 from dwd.pb.raft.v1 import raft_pb2 as pb
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
-from dwd.rpc.calls import call
-from dwd.rpc.channels import Channels
-from dwd.rpc.server import RpcServer
 
 
 class GrpcClocks:

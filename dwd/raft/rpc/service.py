@@ -11,17 +11,17 @@ import structlog
 
 from dwd.base.errors import PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import GroupId, NodeId, ReplicaId, hex_id
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
+from dwd.net.rpc.guard import peer_of
+from dwd.net.rpc.server import RpcServer
+from dwd.net.rpc.wire_versions import WireVersions, stated
 from dwd.pb.raft.v1 import raft_pb2 as pb
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
-from dwd.raft.quorum_loss.epochs import Epochs, Verdict, epoch_name
+from dwd.raft.quorum_loss.epochs import EpochAction, Epochs, epoch_name
 from dwd.raft.rpc import decode, encode
-from dwd.raft.rpc.hearing import Hearing
+from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.telemetry import REFUSED
 from dwd.raft.transport import TransportHandler
-from dwd.rpc.exchange.grpc_carriers import GrpcServed
-from dwd.rpc.guard import peer_of
-from dwd.rpc.server import RpcServer
-from dwd.rpc.wire_versions import WireVersions, stated
 
 if TYPE_CHECKING:  # generic in the stubs only
     Context = grpc.aio.ServicerContext[Any, Any]
@@ -43,9 +43,9 @@ class RaftService:
         announce: Callable[[NodeId], None],
         introduce: Callable[[Mapping[NodeId, str]], None],
         versions: WireVersions,
-        hearing: Hearing,
+        silence: SilenceDetector,
     ) -> None:
-        self._hearing = hearing
+        self._silence = silence
         self._node = node
         self._epochs = epochs
         self._announce = announce
@@ -88,8 +88,8 @@ class RaftService:
         carrier: GrpcServed[bytes] = GrpcServed(context)
         while (encoded := await carrier.read()) is not None:
             handler = self.handler()
-            self._hearing.heard.add(caller)
-            source, target, epoch, parcels, self._hearing.gaps.asked_ms[caller] = decode.frame(encoded)
+            self._silence.heard.add(caller)
+            source, target, epoch, parcels, self._silence.gaps.asked_ms[caller] = decode.frame(encoded)
             if source != caller:
                 raise PermissionDenied("raft.wrong_source", "a node speaks for another")
             if target != self._node:
@@ -115,9 +115,9 @@ class RaftService:
     async def check_epoch(self, caller: NodeId, epoch: int) -> None:
         """Raises PermissionDenied when the caller lives in another recovery epoch; one of an older is told so."""
         verdict = await self._epochs.judge(caller, epoch)
-        if verdict is Verdict.ACCEPT:
+        if verdict is EpochAction.ACCEPT:
             return
-        if verdict is Verdict.REFUSE_OLD:
+        if verdict is EpochAction.REFUSE_OLD:
             self._announce(caller)
         raise PermissionDenied(
             "raft.epoch_refused",

@@ -13,19 +13,19 @@ import structlog
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import GroupId, NodeId
+from dwd.net.rpc.calls import translated
+from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.server import RpcServer
+from dwd.net.rpc.wire_versions import WIRE, WireVersions
 from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 from dwd.raft.core.messages import Append
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc import decode, encode
 from dwd.raft.rpc.encode import Encoder
-from dwd.raft.rpc.hearing import Hearing
-from dwd.raft.rpc.lane import PeerLane
+from dwd.raft.rpc.peer_stream import PeerStream
 from dwd.raft.rpc.service import RaftService
+from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
-from dwd.rpc.calls import translated
-from dwd.rpc.channels import Channels, Lane
-from dwd.rpc.server import RpcServer
-from dwd.rpc.wire_versions import WIRE, WireVersions
 from dwd.runtime.tasks import Tasks
 
 _log = structlog.get_logger("dwd.raft")
@@ -50,11 +50,11 @@ class GrpcTransport:
         self._channels = channels
         self._epochs = epochs
         self._versions = versions
-        self._hearing = Hearing(partial(channels.suspect, suddenly=True))
-        self.gaps = self._hearing.gaps
+        self._silence = SilenceDetector(partial(channels.suspect, suddenly=True))
+        self.gaps = self._silence.gaps
         self._encoder = Encoder(node, lambda: epochs.current, lambda: self.gaps.own_ms)
-        self._service = RaftService(node, epochs, self._announce, introduce, versions, self._hearing)
-        self._lanes: dict[NodeId, tuple[PeerLane, PeerLane]] = {}
+        self._service = RaftService(node, epochs, self._announce, introduce, versions, self._silence)
+        self._lanes: dict[NodeId, tuple[PeerStream, PeerStream]] = {}
         self._tasks = Tasks("raft.transport", _failed)
         self._handler: TransportHandler | None = None
 
@@ -64,7 +64,7 @@ class GrpcTransport:
     async def start(self, handler: TransportHandler) -> None:
         self._handler = handler
         self._service.open(handler)
-        _ = self._tasks.spawn(self._hearing.run(), name="hearing")
+        _ = self._tasks.spawn(self._silence.run(), name="hearing")
 
     def send(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         lanes = self._lanes.get(node)
@@ -81,7 +81,7 @@ class GrpcTransport:
             lanes[0].send(group, [parcel for parcel in parcels if not isinstance(parcel, Append)])
 
     async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
-        stub = wire.RaftStub(self._channels.to(node, Lane.BULK))
+        stub = wire.RaftStub(self._channels.to(node, ChannelKind.BULK))
         with translated(sent=False):
             asked = encode.snapshot_request(request)
             asked.epoch = self._epochs.current
@@ -104,11 +104,11 @@ class GrpcTransport:
             lanes = self._lanes.get(node) or self._open(node, self._handler)
             lanes[0].announce()
 
-    def _open(self, node: NodeId, handler: TransportHandler) -> tuple[PeerLane, PeerLane]:
+    def _open(self, node: NodeId, handler: TransportHandler) -> tuple[PeerStream, PeerStream]:
         if len(self._lanes) >= PEERS_MAX:
             raise InvariantViolation("more peers than a cluster can have")
         urgent, appends = (
-            PeerLane(
+            PeerStream(
                 node,
                 name,
                 channels=self._channels,

@@ -14,7 +14,7 @@ from dataclasses import replace
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.control.queries import GetTopology
-from dwd.meta.core.membership import Seen, next_step, outstanding, wanted
+from dwd.meta.core.membership import LeaderView, next_step, outstanding, wanted
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.messages import Message
@@ -23,8 +23,8 @@ from dwd.raft.options import HostOptions
 from dwd.raft.rpc.encode import Encoder
 from perf.cluster.scale.fleet import Fleet
 from perf.cluster.scale.table import Figures, How, Row, timed
+from tests.fakes.meta_group import Group
 from tests.raft_harness.many import Many
-from tests.twins.meta_group import Group
 
 OPTIONS = HostOptions().node_options(CONTROL_GROUP)
 TICKS_A_SECOND = 1_000 // OPTIONS.tick_ms
@@ -105,7 +105,9 @@ def _weigh(fleet: Fleet) -> Figures:
         held, _ = tracemalloc.get_traced_memory()
         tracemalloc.stop()
     nodes = frozenset(fleet.nodes)
-    seen = Seen(leader=NodeId(1), configuration=members, caught_up=nodes, missing=(), reachable=nodes, admissible=nodes)
+    seen = LeaderView(
+        leader=NodeId(1), configuration=members, caught_up=nodes, missing=(), reachable=nodes, admissible=nodes
+    )
 
     def look() -> None:
         aim = wanted(topology, CONTROL_GROUP, members)

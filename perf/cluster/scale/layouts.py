@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.placement.core.movement import Movement
+from dwd.blocks.placement.core.movement import Movement
 from perf.blocks.bench_placement import LOAD, cluster, planned
 from perf.cluster.scale.fleet import ZONES, Fleet
 from perf.cluster.scale.table import Figures, How, Row

@@ -13,19 +13,19 @@ from functools import partial
 
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import DAY_SECONDS, MIB
+from dwd.cluster.sharding.core.balancer import REST_WINDOWS, ShardBalancer, Situation
+from dwd.cluster.sharding.core.budget import ChangeBudget
+from dwd.cluster.sharding.core.decisions import Action, Decision
+from dwd.cluster.sharding.core.facts import Load, ShardFacts, combined
+from dwd.cluster.sharding.core.rules import rules_of
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain
 from dwd.meta.core.leaderships import Leading, LedGroup, plan_moves
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE
-from dwd.sharding.core.budget import Ledger
-from dwd.sharding.core.decisions import Action, Decision
-from dwd.sharding.core.facts import Load, ShardFacts, combined
-from dwd.sharding.core.rules import rules_of
-from dwd.sharding.core.steering import REST_WINDOWS, Situation, Steering
 from perf.cluster.scale.fleet import Fleet, zone_of
 from perf.cluster.scale.table import Figures, How, Row, timed
-from tests.twins.meta_group import EPOCH_MS
-from tests.twins.virtual_time import SeededRng
+from tests.fakes.meta_group import EPOCH_MS
+from tests.fakes.virtual_time import SeededRng
 
 OBJECTS = 1_000_000
 READS_MAX = 200
@@ -83,7 +83,7 @@ def _steer(topology: Topology, shards: dict[GroupId, ShardFacts]) -> tuple[int, 
     """Run windows until nothing more is decided. Returns the moves, the minutes until the last of them, and the median
     seconds of processor in the windows that had one.
     """
-    steering, rules, ledger = Steering(), rules_of(topology), Ledger()
+    steering, rules, ledger = ShardBalancer(), rules_of(topology), ChangeBudget()
     nodes = {row.name: row.node for row in topology.nodes}
     window, last, taken = 0, 0, list[float]()
     while window < last + CALM_WINDOWS:
@@ -101,7 +101,7 @@ def _steer(topology: Topology, shards: dict[GroupId, ShardFacts]) -> tuple[int, 
     return len(taken), last * rules.window_seconds / 60, statistics.median(taken)
 
 
-def _window(steering: Steering, seen: Situation) -> tuple[Decision, ...]:
+def _window(steering: ShardBalancer, seen: Situation) -> tuple[Decision, ...]:
     steering.observe(seen)
     steering.keys_wanted(seen)
     return steering.decide(seen, {})

@@ -14,8 +14,8 @@ from collections.abc import Mapping
 import grpc
 from rich.console import Console
 
-from dwctl import status_page
-from dwd.admin.rpc.status import add_answers, group_info, node_info
+from dwctl.views import status_page
+from dwd.api.admin.rpc.status import add_answers, group_info, node_info
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, Term, hex_id
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import GIB, MIB

@@ -23,7 +23,7 @@ from perf.demos.tours.clients import CALM_RATE, Visitors, write_files
 from perf.demos.tours.record import Record
 from perf.harness.cluster import Cluster, dwctl
 from tests.console.chromium import Window, chromium, picture, wait_live
-from tests.twins.vendors import Incident, PagerDuty
+from tests.fakes.vendors import Incident, PagerDuty
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "tour-seeing.md"
 OBJECTS = 3_000

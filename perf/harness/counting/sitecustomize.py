@@ -23,7 +23,7 @@ FOLDER, ORDER = "COUNTS_FOLDER", "order"
 SIGNAL = signal.SIGUSR1
 OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
 """What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
-WATCH = "dwd.rpc.exchange.watch"
+WATCH = "dwd.net.rpc.exchange.watch"
 """Every message of an exchange passes its `StallWatch.write`, whether gRPC or a socket carries it."""
 _PR_SET_NAME = 15
 _NAME_BYTES = 15

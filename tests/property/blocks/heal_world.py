@@ -23,32 +23,32 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
-from dwd.blocks.reading import locations
-from dwd.blocks.repair_reading import repair_reader
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
+from dwd.blocks.healing.gc import GcOptions, GcWorker
+from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
+from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.rebuild_messages import RebuildOrder, RebuildReport
+from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
+from dwd.blocks.placement.core.layout import LayoutDevice
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
+from dwd.blocks.reader import locations
+from dwd.blocks.repair_reads import repair_reader
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
-from dwd.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.devices.volumes.fragment import FragmentKey, decode_head
-from dwd.healing.gc import GcOptions, GcWorker
-from dwd.healing.orders import RebuildOrder, RebuildReport
-from dwd.healing.orphans import OrphanOptions, OrphanWorker
-from dwd.healing.rebuild import Rebuilder
-from dwd.healing.repair import DEAD_AFTER_MS, Repairer
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, DeleteObject, PutObject
 from dwd.meta.core.shard.queries import BlockPage, FindBlocks, GcPage, GetCounts, RepairPage
 from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.versions import NEWEST, OLDEST
-from dwd.placement.core.layout import LayoutDevice
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.core.profiles import parse_scheme
-from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.tasks import Tasks
-from tests.twins.manual_clock import ManualClock
-from tests.twins.memory_blocks import MemoryTopology, NodeTopology, SeededRng
-from tests.twins.meta_group import Group
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
+from tests.fakes.meta_group import Group
 
 GROUP = GroupId(1)
 KEYS = ("a", "b", "c")

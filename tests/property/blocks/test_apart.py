@@ -17,16 +17,16 @@ from dwd.base.errors import Busy, DeadlineExceeded, DwError, NoSpace, StorageFai
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks import latency
-from dwd.blocks.reading import locations
+from dwd.blocks.devices.fragments import PutFragment
+from dwd.blocks.placement.core.choice import shortfall, stand_ins
+from dwd.blocks.placement.core.domains import domains_of
+from dwd.blocks.placement.core.profiles import Profile, parse_profile, parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
+from dwd.blocks.reader import locations
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.fragments import PutFragment
-from dwd.placement.core.choice import shortfall, stand_ins
-from dwd.placement.core.domains import domains_of
-from dwd.placement.core.profiles import Profile, parse_profile, parse_scheme
-from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.clock import SystemClock
+from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
 from tests.sampling import examples
-from tests.twins.memory_blocks import MemoryTopology, NodeTopology, SeededRng
 
 OWNER = Owner(bucket="b", key="k")
 PROFILES = ("none", "replica-2", "replica-3", "replica-5", "rs-2-1", "rs-2-2", "rs-3-2", "rs-4-2", "rs-6-3", "rs-2-4")

@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 
 from dwd.base.ids import Stamp
-from dwd.blocks.reading import locations
-from dwd.devices.fragments import CopyKey
-from dwd.devices.volumes.fragment import FragmentKey
-from dwd.healing import repair
-from dwd.healing.orphans import OrphanWorker
-from dwd.healing.repair import Repairer
-from dwd.healing.together import update_rows
+from dwd.blocks.devices.fragments import CopyKey
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.healing import repair
+from dwd.blocks.healing.batch import update_rows
+from dwd.blocks.healing.orphans import OrphanWorker
+from dwd.blocks.healing.repair import Repairer
+from dwd.blocks.placement.topology import DeviceHealth
+from dwd.blocks.reader import locations
 from dwd.meta.core.shard.queries import GcPage
 from dwd.meta.core.shard.repair_commands import UpdateBlock
-from dwd.placement.topology import DeviceHealth
 from tests.property.blocks.heal_world import GRACE, KEYS, LawBroken, World
 
 SEEDS = int(os.environ.get("DWD_HEAL_SEEDS", "25"))

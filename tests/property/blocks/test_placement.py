@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
-from dwd.placement.core.layout import (
+from dwd.blocks.placement.core.layout import (
     LAYOUT_BYTES_MAX,
     Layout,
     LayoutDevice,
@@ -23,9 +23,9 @@ from dwd.placement.core.layout import (
     encoded_bytes,
     pack_slots,
 )
-from dwd.placement.core.movement import Load, Movement
-from dwd.placement.core.placement import partitions_for, plan_layout
-from dwd.placement.core.profiles import parse_profile
+from dwd.blocks.placement.core.movement import Load, Movement
+from dwd.blocks.placement.core.placement import partitions_for, plan_layout
+from dwd.blocks.placement.core.profiles import parse_profile
 from tests.sampling import examples
 
 EPOCH = LayoutEpoch(1)

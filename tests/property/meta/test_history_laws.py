@@ -18,9 +18,8 @@ from dwd.meta.core.apply import Command
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
-from dwd.meta.core.shard.class_commands import Moved, MoveVersions
-from dwd.meta.core.shard.history import holds
-from dwd.meta.core.shard.history.commands import (
+from dwd.meta.core.shard.changelog import holds
+from dwd.meta.core.shard.changelog.commands import (
     GetHolds,
     HistoryPage,
     ReleaseHold,
@@ -29,10 +28,11 @@ from dwd.meta.core.shard.history.commands import (
     TrimHistory,
     VersionImage,
 )
+from dwd.meta.core.shard.class_commands import Moved, MoveVersions
 from dwd.meta.core.shard.queries import GetBlocks, ListVersions
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.versions import NEWEST, OLDEST
-from tests.twins.meta_group import Group, block, content_hash
+from tests.fakes.meta_group import Group, block, content_hash
 
 KEYS = ("a", "p/1", "p/2", "p/é", "z")
 ROOMY = 1 << 40

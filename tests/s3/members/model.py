@@ -9,9 +9,9 @@ from typing import Any
 
 import botocore.session
 
+from dwd.api.s3.core.head import parse_head
+from dwd.api.s3.core.routing import route
 from dwd.base.errors import InvalidArgument
-from dwd.gateway.core.head import parse_head
-from dwd.gateway.core.routing import route
 
 MODEL = botocore.session.get_session().get_service_model("s3")
 PAST, FUTURE = datetime(2001, 1, 1, tzinfo=UTC), datetime(2090, 1, 1, tzinfo=UTC)

@@ -17,22 +17,22 @@ from urllib.parse import quote
 import pytest
 from botocore.exceptions import ClientError
 
-from dwd.gateway.core.routing import Operation
-from dwd.gateway.options import GatewayOptions
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.options import GatewayOptions
+from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.meta.core.control.key_commands import CreateNamedKey
+from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.settings import CLASSIC_BUCKETS
-from dwd.placement.settings import CLASS_PLACES
-from dwd.security.data_keys import new_named_key
+from tests.fakes.gateway import gateway
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import ObjectNode, object_node
+from tests.fakes.regions import federation
+from tests.fakes.tier_node import DEPOT
 from tests.s3.conftest import client
 from tests.s3.members import digests, listings, objects, settings, unsupported
 from tests.s3.members.model import IGNORED, OBEYED, REFUSED, Probes, input_of, leaves, offered
 from tests.s3.members.trial import BODY, Trial
-from tests.twins.depot_node import DEPOT
-from tests.twins.gateway import gateway
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import ObjectNode, object_node
-from tests.twins.regions import federation
 
 PROBES = Probes(unsupported.PROBES | settings.PROBES | listings.PROBES | digests.PROBES | objects.PROBES)
 MEMBERS = {operation: list(leaves(input_of(operation))) for operation in offered()}

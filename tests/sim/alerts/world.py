@@ -12,11 +12,11 @@ from contextlib import suppress
 from enum import Enum
 from functools import partial
 
-from dwd.alerting.channels.core.notification import Action, Delivered, Outcome, Retry
-from dwd.alerting.engine.core import states
 from dwd.base.errors import DwError
-from tests.twins.alert_cluster import CHAT, NODE, PAGER, TEST_RULES, AlertCluster, AlertNode
-from tests.twins.virtual_time import run_mortally
+from dwd.features.alerting.channels.core.notification import Action, Delivered, Outcome, Retry
+from dwd.features.alerting.engine.core import states
+from tests.fakes.alert_cluster import CHAT, NODE, PAGER, TEST_RULES, AlertCluster, AlertNode
+from tests.fakes.virtual_time import run_mortally
 
 PATIENCE_SECONDS = 900
 STILL_SECONDS = 45

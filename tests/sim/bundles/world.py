@@ -21,25 +21,25 @@ from unittest.mock import patch
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.ids import BlockId, GroupId
 from dwd.base.versions import NULL_VERSION
-from dwd.healing.bundle_worker import BundleWorker
+from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.meta.core.shard.class_commands import Moved, MoveVersions
 from dwd.meta.core.shard.commands import AckGc, ReplaceBlock
 from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.bodies import GivenBody
-from dwd.objects.bundler import Bundler
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.service import ObjectService
 from dwd.objects.values import NO_CONDITION, CopySource, ObjectHeaders, Precondition
 from dwd.runtime.tasks import Tasks
+from tests.fakes.regions import USER
+from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions import reshaping
 from tests.sim.regions.clients import pick
 from tests.sim.regions.links import Wan
 from tests.sim.regions.report import Report
 from tests.sim.regions.site import INLINE_BYTES, Site
 from tests.sim.regions.world import MEMORY, NumberedTask, all_regions
-from tests.twins.regions import USER
-from tests.twins.virtual_time import SeededRng, run_mortally
 
 BUCKET, KEYS, CUTS = "bkt", "abcdefghijklmnop", (b"", b"bkt\0m")
 BYTES_MAX = 2_000
@@ -115,9 +115,9 @@ class _World:
 
     def _start(self) -> None:
         site = self._site
-        bundler = Bundler(site.shelf, site.context.tasks, BYTES_MAX)
+        batcher = PutBatcher(site.shelf, site.context.tasks, BYTES_MAX)
         reading = Tasks("reading", lambda _name, _error: None)  # the reader hears of it, and judges
-        site.objects = ObjectService(replace(site.context, bundler=bundler, tasks=reading))
+        site.objects = ObjectService(replace(site.context, batcher=batcher, tasks=reading))
         for name in ("keyed", "shard"):
             self._hamper(site.meta, name, OutcomeUnknown("sim.lost", "the answer was lost"))
         workers = [BundleWorker(meta=site.meta, store=site.shelf, clock=site.clock, young_ms=0) for _ in range(2)]

@@ -9,14 +9,14 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from dwd.base.crdt import merkle
 from dwd.base.versions import NULL_VERSION
-from dwd.crdt import merkle
-from dwd.meta.core.shard.shared import entries
+from dwd.meta.core.shard.replication import entries
 from dwd.objects.core.version_names import version_name
+from tests.fakes.regions import USER
 from tests.sim.regions.clients import COMMON_TAG
 from tests.sim.regions.history import History, Versions, records_of, versions_of
 from tests.sim.regions.site import Site
-from tests.twins.regions import USER
 
 Findings = Iterator[tuple[str, str]]
 

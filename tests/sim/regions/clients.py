@@ -9,19 +9,19 @@ from typing import TypeVar
 
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.versions import Lock, LockMode, Versioning
-from dwd.conflicts.inbox import id_of
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.rows import Standing
-from dwd.meta.core.shard.shared.conflict_commands import Keep
+from dwd.meta.core.shard.replication.conflict_commands import Keep
+from dwd.net.keys.access_keys import AccessKey, encrypt_secret
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.version_names import version_name
 from dwd.objects.values import CompletedPart, ObjectHeaders
-from dwd.security.access_keys import AccessKey, seal_secret
+from dwd.regions.conflicts.inbox import id_of
+from tests.fakes.regions import USER
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.history import History, versions_of
 from tests.sim.regions.site import BLOCK_BYTES, INLINE_BYTES, Site
-from tests.twins.regions import USER
-from tests.twins.virtual_time import SeededRng
 
 T = TypeVar("T")
 
@@ -168,7 +168,7 @@ class Clients:
         choices: list[commands.ControlCommand] = [commands.CreateUser(name="ann", admin=bool(self._rng.below(2)))]
         if site.meta.view.user("ann") is not None:
             choices = [commands.DeleteUser(name="ann"), commands.SetUserState(name="ann", standing=standing)]
-            box = seal_secret(site.ring, new)
+            box = encrypt_secret(site.ring, new)
             choices += [commands.CreateAccessKey(access_key=new.id, user="ann", sealed_secret=box)] * 2
         for (key,) in site.rows("SELECT access_key FROM access_keys ORDER BY 1 LIMIT 1", control=True):
             choices += [commands.DeleteAccessKey(access_key=key)]

@@ -5,27 +5,27 @@ from __future__ import annotations
 import asyncio
 
 from dwd.base.errors import Unavailable
-from dwd.conflicts import inbox
-from dwd.conflicts.deciding import Case
-from dwd.conflicts.strategies import plan_for
-from dwd.meta.core.shard.shared.conflict_commands import ConflictsPage
+from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage
+from dwd.regions.conflicts import inbox
+from dwd.regions.conflicts.resolution import OpenConflict
+from dwd.regions.conflicts.strategies import plan_for
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.site import BLOCK_BYTES, Site
-from tests.twins.virtual_time import SeededRng
 
 
-async def open_cases(site: Site, only: str = "") -> list[Case]:
+async def open_cases(site: Site, only: str = "") -> list[OpenConflict]:
     """Returns a page of the open conflicts of each bucket, or of `only` this one."""
-    cases: list[Case] = []
+    cases: list[OpenConflict] = []
     for (bucket,) in sorted(set(site.rows("SELECT bucket FROM displaced"))):
         if only in {"", bucket} and (row := site.meta.view.bucket(bucket)):
             page = await inbox.page(site.meta, ConflictsPage(bucket=bucket), deadline=site.soon())
-            cases += [Case(context=site.context, row=row, record=one, who="operator") for one in page.records]
+            cases += [OpenConflict(context=site.context, row=row, record=one, who="operator") for one in page.records]
     return cases
 
 
 async def undecided(site: Site) -> str:
     """Returns what a strategy has still to do there, or nothing."""
-    charter = (await site.parts.council.federation(deadline=site.soon())).charter
+    charter = (await site.parts.paxos.federation(deadline=site.soon())).charter
     for case in await open_cases(site):
         plan = plan_for(case.record, site.meta.view.replication(case.row.name), charter, case.row.versioning)
         if case.record.is_early or (plan.keep is not None and plan.due_unix_ms < site.clock.unix_ms()):

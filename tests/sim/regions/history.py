@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 from dwd.base.header_format import split_headers
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import DeleteAccessKey, FinishDeleteBucket
-from dwd.meta.core.control.shared.commands import LearnCharter
-from dwd.meta.core.shard.shared.commands import MergeRemote, SetWriteGate
-from dwd.meta.core.shard.shared.conflict_commands import CloseConflict, Keep
+from dwd.meta.core.control.replication.commands import LearnCharter
+from dwd.meta.core.shard.replication.commands import MergeRemote, SetWriteGate
+from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, Keep
 from tests.sim.regions.report import Report
 from tests.sim.regions.site import Site
 

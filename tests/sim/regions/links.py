@@ -11,12 +11,12 @@ from typing import Any
 
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.regions import Federation, Region
-from dwd.federation.admission import admitted
-from dwd.federation.ports import A, Ask, R
-from dwd.geo.messages import Offer, OfferPiece
 from dwd.meta.codec import answer_of, decode_value, encode_value
+from dwd.regions.membership.admission import admitted
+from dwd.regions.membership.ports import A, Ask, R
+from dwd.regions.replication.messages import Offer, OfferPiece
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.report import Report
-from tests.twins.virtual_time import SeededRng
 
 BROKEN_SECONDS = 2.0
 """A caller who has no answer by then finds its connection broken. Its request may still arrive."""

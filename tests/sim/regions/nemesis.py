@@ -9,9 +9,9 @@ from dataclasses import replace
 from itertools import permutations
 
 from dwd.base.errors import DeadlineExceeded, Unavailable
-from dwd.base.regions import Charter, Region, RegionState
+from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.units import DAY_MS
-from dwd.federation.core.amendments import with_region
+from dwd.regions.membership.core.config_changes import with_region
 from tests.sim.regions.clients import pick
 from tests.sim.regions.history import SKEW_MS_MAX
 from tests.sim.regions.links import Wan, Weather
@@ -29,11 +29,11 @@ def leap(sites: Sequence[Site], ms: int) -> None:
 async def amend(site: Site, name: str, change: Callable[[Region], Region]) -> None:
     """Has the site propose a change of the named region, which may find no majority."""
 
-    def amended(charter: Charter) -> Charter:
+    def amended(charter: FederationConfig) -> FederationConfig:
         return with_region(charter, change(charter.named(name)))
 
     with suppress(Unavailable, DeadlineExceeded):
-        await site.parts.council.change(amended, deadline=site.soon())
+        await site.parts.paxos.change(amended, deadline=site.soon())
 
 
 class Nemesis:

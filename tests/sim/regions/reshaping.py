@@ -14,14 +14,14 @@ from typing import Any
 
 from dwd.base.errors import Busy, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
+from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.meta.core.control.resharding_commands import BeginResharding, EndResharding, PublishResharding
 from dwd.meta.core.shard import extents
 from dwd.meta.core.shard.drain import iter_parts
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
-from dwd.sharding.claims import ClaimsWorker
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.clients import pick
 from tests.sim.regions.site import NODE, Site
-from tests.twins.virtual_time import SeededRng
 
 Findings = Iterator[tuple[str, str]]
 SHARDS_MAX = 4

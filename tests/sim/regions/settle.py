@@ -11,20 +11,20 @@ from dwd.base.errors import Busy, Conflict, NotFound, Unavailable
 from dwd.base.ids import stamp_of
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION
-from dwd.geo.lag import backlogs
-from dwd.geo.lanes import PARKED_MS
+from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.rows import BucketState
-from dwd.meta.core.control.shared.commands import SumAccounts
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
-from dwd.meta.core.shard.shared.commands import SettleDebts
-from dwd.meta.core.shard.shared.rows import Debt, Slot
+from dwd.meta.core.shard.replication.commands import SettleDebts
+from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.objects.core.version_names import version_name
 from dwd.objects.documents import keep_document
+from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.send_queues import PARKED_MS
+from tests.fakes.regions import USER
 from tests.sim.regions.checkers import all_versions
 from tests.sim.regions.decisions import undecided
 from tests.sim.regions.nemesis import amend, leap
 from tests.sim.regions.site import Site
-from tests.twins.regions import USER
 
 ROUNDS_MAX, ROUND_SECONDS = 60, 2.0
 _DOUBTED = "SELECT bucket, key, slot, region, changed FROM debts WHERE reason LIKE '%geo.maybe_deleted%'"
@@ -55,7 +55,7 @@ async def collect_garbage(site: Site) -> None:
 
 async def _tend(site: Site) -> None:
     """Lifts fences and legal holds, ends deletions that a crash broke off, and forces in what is over a week late."""
-    if (await site.parts.council.federation(deadline=site.soon())).own.state is not RegionState.ACTIVE:
+    if (await site.parts.paxos.federation(deadline=site.soon())).own.state is not RegionState.ACTIVE:
         await amend(site, site.name, lambda was: replace(was, state=RegionState.ACTIVE))
     for bucket, key, name, region, changed in site.rows(_DOUBTED):
         debt = Debt(slot=Slot(key=key.decode(), name=name), changed=changed, forced=True)
@@ -77,7 +77,7 @@ async def _tend(site: Site) -> None:
 async def _under_way(sites: Sequence[Site]) -> str:
     storing = [site for site in sites if not site.region.witness]
     before = [site.stamp for site in storing]
-    if len({(await site.parts.council.federation(deadline=site.soon())).charter for site in sites}) > 1:
+    if len({(await site.parts.paxos.federation(deadline=site.soon())).charter for site in sites}) > 1:
         return "the charters differ"
     sums = [await site.meta.read(SumAccounts(), deadline=site.soon()) for site in storing]
     if len({one.digest for one in sums}) > 1 or any(one.unsettled for one in sums):

@@ -31,12 +31,13 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.store.databases import Databases
+from dwd.net.keys.keyring import new_keyring
 from dwd.node.regions import NodeRegions
 from dwd.objects.access_rules import Rules
 from dwd.objects.at_rest import ObjectKeys
 from dwd.objects.context import Context
+from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.quotas import Quotas
-from dwd.objects.rooms import Rooms
 from dwd.objects.service import ObjectService
 from dwd.raft.core.types import Entry, EntryKind
 from dwd.raft.ports import Applied
@@ -44,11 +45,10 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
-from dwd.security.keyring import new_keyring
+from tests.fakes.block_store import FakeBlockStore
+from tests.fakes.meta_nodes import add_node
+from tests.fakes.virtual_time import LIFE, Life, VirtualClock
 from tests.sim.regions.links import SimLinks, Wan
-from tests.twins.block_shelf import BlockShelf
-from tests.twins.meta_nodes import add_node
-from tests.twins.virtual_time import LIFE, Life, VirtualClock
 
 NODE = NodeId(1)
 INLINE_BYTES, BLOCK_BYTES = 64, 256
@@ -67,7 +67,7 @@ class SkewedClock(VirtualClock):
         return super().unix_ms() + self.skew_ms + self.leapt_ms
 
 
-class Shelf(BlockShelf):
+class Shelf(FakeBlockStore):
     """Names its blocks by the region's clock."""
 
     def __init__(self, clock: SkewedClock) -> None:
@@ -218,7 +218,7 @@ class Site:
             hashing=Executor(),
             tasks=self._tasks,
             inline_bytes_max=INLINE_BYTES,
-            rooms=Rooms(clock),
+            budgets=MemoryBudgets(clock),
             rules=Rules(meta),
             quotas=Quotas(meta, clock),
         )

@@ -10,8 +10,8 @@ import pytest
 
 from dwd.base.ids import Stamp
 from dwd.meta.core.apply import ShardCommands
-from dwd.meta.core.shard.history import holds, read, schema
-from dwd.meta.core.shard.history.commands import HistoryPage, ScanVersions, SetHold, TrimHistory
+from dwd.meta.core.shard.changelog import holds, read, schema
+from dwd.meta.core.shard.changelog.commands import HistoryPage, ScanVersions, SetHold, TrimHistory
 from dwd.meta.core.tx import At, Reader
 from tests.sim.regions import reshaping
 from tests.sim.regions.world import run

@@ -12,15 +12,17 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.base.classification import DataClass, Hold
-from dwd.base.compliance import Framework
-from dwd.base.regions import Charter
-from dwd.classification.classifying import Classifier
-from dwd.classification.core.changes import Selector
+from dwd.base.formats.classification import DataClass, Hold
+from dwd.base.formats.compliance import Framework
+from dwd.base.regions import FederationConfig
+from dwd.base.settings.frameworks import ENABLED
+from dwd.features.compliance.classification.classifier import Classifier
+from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.protections.stored import ENDED
+from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.shared.charter import encode_charter
-from dwd.settings.frameworks import ENABLED
+from tests.fakes.regions import USER
+from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions.clients import Clients, pick
 from tests.sim.regions.history import History
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan
@@ -29,8 +31,6 @@ from tests.sim.regions.report import Report
 from tests.sim.regions.settle import settle
 from tests.sim.regions.site import Site
 from tests.sim.regions.world import SHARDS, NumberedTask, all_regions
-from tests.twins.regions import USER
-from tests.twins.virtual_time import SeededRng, run_mortally
 
 BUCKETS = ("one", "two")
 STEPS = 150
@@ -89,10 +89,10 @@ async def live(wan: Wan, root: Path) -> None:
     sites = [Site(region, SHARDS[region.name], root / region.name, wan) for region in all_regions()]
     storing, operators = [one for one in sites if not one.region.witness], Operators(wan.rng)
     try:
-        charter = encode_charter(Charter(identity=sites[0].region.cluster, revision=1, regions=all_regions()))
+        charter = encode_charter(FederationConfig(identity=sites[0].region.cluster, revision=1, regions=all_regions()))
         for site in sites:
             await site.initialise()
-            await site.parts.council.learn(charter, deadline=site.soon())
+            await site.parts.paxos.learn(charter, deadline=site.soon())
         for bucket in BUCKETS:
             await operators.create(sites[0], bucket)
             await Classifier(sites[0].context).label(bucket, Selector(), DataClass.PHI, lower=False)
@@ -129,6 +129,6 @@ async def judge(sites: list[Site], operators: Operators) -> None:
 )
 def test_protection_ends_only_by_a_change_that_has_seen_it(seed: int, tmp_path: Path) -> None:
     report = Report()
-    with patch("dwd.node.regions.webhooks"), patch("dwd.meta.core.control.shared.accounts.PAGE_ACCOUNTS", 1):
+    with patch("dwd.node.regions.webhooks"), patch("dwd.meta.core.control.replication.accounts.PAGE_ACCOUNTS", 1):
         run_mortally(live(Wan(SeededRng(seed), report), tmp_path))
     assert not report.message

@@ -12,19 +12,21 @@ from unittest.mock import AsyncMock, patch
 
 from dwd.base.errors import DwError
 from dwd.base.ids import ClusterId, RegionId
-from dwd.base.regions import Charter, Region
+from dwd.base.regions import FederationConfig, Region
 from dwd.base.replication import REPLICATION, Replication, RpoGuard, Strategy, encode_replication
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
-from dwd.geo.anti_entropy import AntiEntropy
 from dwd.meta.core.control.documents import OBJECT_LOCK
-from dwd.meta.core.control.shared.charter import encode_charter
-from dwd.meta.core.shard.shared.conflict_commands import Keep
-from dwd.notifying.webhook import HttpPoster
-from dwd.objects.core.cutter import Cutter
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.shard.replication.conflict_commands import Keep
+from dwd.net.pki.authority import create_authority
+from dwd.objects.core.chunker import Chunker
 from dwd.objects.documents import keep_document
+from dwd.objects.notifications.webhook import HttpPoster
+from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.runtime.worker import Progress
-from dwd.security.authority import create_authority
+from tests.fakes.regions import USER
+from tests.fakes.virtual_time import SeededRng, VirtualClock, run_mortally
 from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.clients import KEYS, LOCKED, PLAIN, Clients, pick
 from tests.sim.regions.decisions import merge_hook, open_cases
@@ -35,8 +37,6 @@ from tests.sim.regions.old_disks import OldDisks
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage, settle
 from tests.sim.regions.site import BLOCK_BYTES, Site
-from tests.twins.regions import USER
-from tests.twins.virtual_time import SeededRng, VirtualClock, run_mortally
 
 SECONDS = 20.0
 SHARDS = {"eu": (b"",), "us": (b"", b"plain\0c"), "ap": (b"",), "witness": (b"",)}
@@ -55,13 +55,13 @@ def run(seed: int, *, seconds: float = SECONDS, tell: Callable[[str], None] | No
     report, rng = Report(tell=tell), SeededRng(seed)
     with (
         tempfile.TemporaryDirectory(prefix="dwd-regions-", dir=MEMORY if MEMORY.is_dir() else None) as root,
-        patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
-        patch("dwd.meta.core.shard.shared.feed.BLOCK_BYTES", BLOCK_BYTES),
-        patch("dwd.meta.core.shard.shared.queries.PARCEL_BLOCKS_MAX", 2),
-        patch("dwd.meta.core.shard.shared.read.STEP_ROWS", 5),
-        patch("dwd.meta.core.shard.shared.shares.STEP_ROWS", 3),
-        patch("dwd.meta.core.control.shared.accounts.PAGE_ACCOUNTS", 2),
-        patch("dwd.geo.sender.QUIET_SECONDS", 1.0),
+        patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.meta.core.shard.replication.feed.BLOCK_BYTES", BLOCK_BYTES),
+        patch("dwd.meta.core.shard.replication.queries.PARCEL_BLOCKS_MAX", 2),
+        patch("dwd.meta.core.shard.replication.read.STEP_ROWS", 5),
+        patch("dwd.meta.core.shard.replication.bucket_setup.STEP_ROWS", 3),
+        patch("dwd.meta.core.control.replication.accounts.PAGE_ACCOUNTS", 2),
+        patch("dwd.regions.replication.sender.QUIET_SECONDS", 1.0),
         patch("dwd.node.regions.webhooks"),
         patch.object(HttpPoster, "ask", staticmethod(partial(merge_hook, rng))),
         # In every other run nothing mends what the feeds get wrong.
@@ -123,9 +123,9 @@ class _World:
             if bucket == LOCKED and self._guarded:
                 settings = Replication(rpo_seconds=RPO_SECONDS, rpo_guard=RpoGuard.REFUSE)
             await keep_document(first.context, bucket, REPLICATION, encode_replication(settings), deadline=first.soon())
-        charter = encode_charter(Charter(identity=first.region.cluster, revision=1, regions=all_regions()))
+        charter = encode_charter(FederationConfig(identity=first.region.cluster, revision=1, regions=all_regions()))
         for site in self.sites:
-            await site.parts.council.learn(charter, deadline=site.soon())
+            await site.parts.paxos.learn(charter, deadline=site.soon())
 
     async def suffer(self, seconds: float) -> None:
         """Faults begin before the other regions have heard of the buckets."""

@@ -1,7 +1,7 @@
 """The simulated network with the daemon's own table of routes on it. Only sockets and gRPC are modelled.
 
 A connection keeps the path that it was opened on. It stalls while a link of that path is barred, or once a large
-message has met a narrow link. It breaks and is opened again by the timeouts of `dwd.rpc.options`.
+message has met a narrow link. It breaks and is opened again by the timeouts of `dwd.net.rpc.options`.
 """
 
 from __future__ import annotations
@@ -18,17 +18,17 @@ from typing import Any, TypeVar
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.rpc.silence import SILENT_SECONDS
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc import options
+from dwd.net.rpc.exchange import links
+from dwd.net.rpc.routes.table import DIRECT, Route, Routes
 from dwd.pb.rpc.v1 import routes_pb2 as pb
 from dwd.raft.core.messages import Append
-from dwd.raft.rpc.hearing import Hearing
+from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.transport import Parcel
-from dwd.rpc import options
-from dwd.rpc.exchange import links
-from dwd.rpc.routes.table import DIRECT, Route, Routes
-from dwd.security.credentials import Credential
+from tests.fakes.meta_group import CLUSTER
+from tests.fakes.virtual_time import VirtualClock
 from tests.sim.network import Endpoint, Network, unanswered
-from tests.twins.meta_group import CLUSTER
-from tests.twins.virtual_time import VirtualClock
 
 A = TypeVar("A")
 Link = tuple[NodeId, NodeId]
@@ -67,7 +67,7 @@ class SimRoutes(Routes):
         super().__init__(endpoint.node, nobody, directory, members=direct.keys, clock=VirtualClock())
         self.channels: Any = self
         self.leads_to = self.address
-        self.hearing = Hearing(partial(self.suspect, suddenly=True))
+        self.silence = SilenceDetector(partial(self.suspect, suddenly=True))
         self._connections: dict[NodeId, Connection] = {}
 
     def to(self, node: NodeId) -> Connection:
@@ -193,7 +193,7 @@ class RoutedNetwork(Network):
             self.loop.call_soon(source.listening().broken, target)
 
     def _deliver(self, endpoint: Endpoint, source: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
-        self.routes[endpoint.node].hearing.heard.add(source)
+        self.routes[endpoint.node].silence.heard.add(source)
         super()._deliver(endpoint, source, group, parcels)
 
     def connected(self, one: NodeId, other: NodeId) -> bool:

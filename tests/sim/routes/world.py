@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from tests.fakes.virtual_time import SeededRng, VirtualLoop
 from tests.linearizability.events import Op
 from tests.sim.clients import Client
 from tests.sim.plan import Plan, plan_of
@@ -22,7 +23,6 @@ from tests.sim.process import SimNode
 from tests.sim.routes.nemesis import SHAPES, LinkNemesis
 from tests.sim.routes.network import RoutedNetwork, SimRoutes
 from tests.sim.world import World
-from tests.twins.virtual_time import SeededRng, VirtualLoop
 
 PAUSE_SECONDS = 0.25
 AIM_SECONDS, AIMED_AT = 3.0, ("one_link", "one_way", "ring", "narrow")
@@ -79,7 +79,7 @@ class RouteWorld(World):
         for node, endpoint in self.network.endpoints.items():
             routes = self.network.routes[node] = SimRoutes(self.network, endpoint)
             routes.watch(partial(self._look_for_loops, routes))
-            _ = self.loop.create_task(routes.hearing.run())
+            _ = self.loop.create_task(routes.silence.run())
         await super()._until(condition)
 
     def _load(self) -> list[Coroutine[Any, Any, None]]:

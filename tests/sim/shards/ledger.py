@@ -18,9 +18,9 @@ from dwd.base.notifications import Rule
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListObjects
-from dwd.notifying.feed_sender import FeedSender
-from dwd.notifying.sender import Sender
-from dwd.notifying.webhook import Webhook
+from dwd.objects.notifications.feed_sender import FeedSender
+from dwd.objects.notifications.sender import Sender
+from dwd.objects.notifications.webhook import Webhook
 from dwd.runtime.worker import Progress
 from tests.sim.clients import BUCKET, PATIENCE_SECONDS
 
@@ -37,7 +37,7 @@ OPERATIONS_A_TURN = 3
 
 
 class Ledger:
-    """It is the webhook too (`dwd.notifying.webhook.Poster`)."""
+    """It is the webhook too (`dwd.objects.notifications.webhook.Poster`)."""
 
     def __init__(self, world: ShardWorld) -> None:
         self._world, self._rng = world, world.workload_rng

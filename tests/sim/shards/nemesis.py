@@ -7,12 +7,12 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.job_rows import JobWish
-from dwd.sharding.resharder import Resharder
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.nemesis import Nemesis
 from tests.sim.shards.chronicle import Job, Moment
 from tests.sim.shards.node import JOBS, ShardNode
-from tests.twins.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld

@@ -11,12 +11,20 @@ from typing import TYPE_CHECKING, Any
 
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
-from dwd.jobs.book import JobBook
-from dwd.jobs.leased import JobOptions
-from dwd.jobs.runner import JobRunner
+from dwd.cluster.sharding.core.facts import Report
+from dwd.cluster.sharding.gauges import Gauges
+from dwd.cluster.sharding.merge import MergeKind
+from dwd.cluster.sharding.move import MoveKind
+from dwd.cluster.sharding.resharder import Resharder
+from dwd.cluster.sharding.resharding import Steps
+from dwd.cluster.sharding.split import SplitKind
+from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.state import Part
+from dwd.meta.jobs.leased import JobOptions
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.jobs.store import JobStore
 from dwd.meta.store.databases import Databases
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.raft.core.types import SnapshotMeta
@@ -24,19 +32,11 @@ from dwd.raft.host.host import Host
 from dwd.raft.transport import Parcel
 from dwd.runtime.worker import Progress, Worker
 from dwd.runtime.workers import WorkerRunner
-from dwd.sharding.core.facts import Report
-from dwd.sharding.gauges import Gauges
-from dwd.sharding.merge import MergeKind
-from dwd.sharding.move import MoveKind
-from dwd.sharding.resharder import Resharder
-from dwd.sharding.resharding import Steps
-from dwd.sharding.split import SplitKind
-from dwd.sharding.survey import ShardSurvey
+from tests.fakes.meta_group import CLUSTER, content_hash
 from tests.sim.network import Endpoint, SimPeers, SimTransport
 from tests.sim.process import SimNode
 from tests.sim.settle import database_of
 from tests.sim.shards.ledger import Follower
-from tests.twins.meta_group import CLUSTER, content_hash
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld
@@ -52,7 +52,7 @@ class ShardNode(SimNode):
     hears_control = True
     """While it does not, its map grows old and its shards go on."""
     workers: WorkerRunner
-    book: JobBook
+    book: JobStore
     gauges: Gauges
 
     def _open_databases(self) -> Databases:
@@ -69,7 +69,7 @@ class ShardNode(SimNode):
         move = MoveKind(meta=client, survey=ShardSurvey(client.view, self), clock=clock)
         kinds = (SplitKind(steps), MergeKind(steps), move)
         self.workers = runner
-        self.book = JobBook(meta=client, kinds=kinds, clock=clock)
+        self.book = JobStore(meta=client, kinds=kinds, clock=clock)
         self.gauges = Gauges(node=self.id, host=host, meta=client, meter=databases.meter, clock=clock)
         resharder = Resharder(
             node=self.id,
@@ -94,7 +94,7 @@ class ShardNode(SimNode):
         self._workers.spawn(client.freshness.run(), name="freshness")
 
     async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
-        """Implements `dwd.sharding.survey.Reporters`."""
+        """Implements `dwd.cluster.sharding.survey.Reporters`."""
         other = self._world.nodes[node - 1]
         if self.endpoint is None or not other.ready:
             raise Unavailable("sim.refused", "nobody listens there")

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
-from dwd.sharding.resharder import STRAGGLERS_SECONDS
+from dwd.cluster.sharding.resharder import STRAGGLERS_SECONDS
+from tests.fakes.virtual_time import SeededRng
 from tests.sim.plan import Plan, plan_of
-from tests.twins.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld

@@ -31,6 +31,8 @@ from dwd.meta.store.generations import MIRROR
 from dwd.raft.core.types import Configuration, MemberRole
 from dwd.raft.host.host import Host
 from dwd.raft.ports import StateHash, StateMachine
+from tests.fakes.meta_group import SHARD
+from tests.fakes.virtual_time import SeededRng, VirtualLoop
 from tests.sim import settle
 from tests.sim.clients import BUCKET
 from tests.sim.shards.checkers import Births, OnceInAllShards
@@ -41,8 +43,6 @@ from tests.sim.shards.node import ShardNode
 from tests.sim.shards.operators import Operators
 from tests.sim.shards.plan import Layout, ShardPlan
 from tests.sim.world import World
-from tests.twins.meta_group import SHARD
-from tests.twins.virtual_time import SeededRng, VirtualLoop
 
 PATIENCE_SECONDS = 90.0
 """Longer than a worker rests after many failures."""

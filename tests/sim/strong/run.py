@@ -18,11 +18,13 @@ from unittest.mock import patch
 
 import structlog
 
-from dwd.base.regions import Charter
+from dwd.base.regions import FederationConfig
 from dwd.base.replication import Replication
-from dwd.meta.core.control.shared.charter import encode_charter
-from dwd.objects.core.cutter import Cutter
-from dwd.strong.keeper import DRAFT_MS_MAX, Keeper
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.objects.core.chunker import Chunker
+from dwd.regions.strong.reconciler import DRAFT_MS_MAX, StrongReconciler
+from tests.fakes.regions import BUCKET, USER
+from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.history.record import History, Outcome, Verb
 from tests.history.verdict import judge
 from tests.sim.regions import checkers, reshaping
@@ -34,8 +36,6 @@ from tests.sim.regions.settle import collect_garbage
 from tests.sim.regions.site import BLOCK_BYTES, Site
 from tests.sim.regions.world import MEMORY, NumberedTask, all_regions
 from tests.sim.strong.clients import KEYS, Clients
-from tests.twins.regions import BUCKET, USER
-from tests.twins.virtual_time import SeededRng, run_mortally
 
 SECONDS = 30.0
 PATIENCE_SECONDS = 120.0
@@ -47,12 +47,12 @@ def run(seed: int, *, seconds: float = SECONDS) -> tuple[Report, History]:
     clients = Clients(rng)
     with (
         tempfile.TemporaryDirectory(prefix="dwd-strong-", dir=MEMORY if MEMORY.is_dir() else None) as root,
-        patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
-        patch("dwd.strong.core.decrees.VERDICTS_MAX", 4),
-        patch("dwd.strong.reading.NEWS_MAX", 2),
-        patch("dwd.strong.voter.NEWS_MAX", 2),
+        patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.regions.strong.core.decrees.VERDICTS_MAX", 4),
+        patch("dwd.regions.strong.reader.NEWS_MAX", 2),
+        patch("dwd.regions.strong.voter.NEWS_MAX", 2),
         patch("dwd.meta.core.shard.strong.commands.NEWS_MAX", 2),
-        patch("dwd.strong.voter.VOTES_MAX", 5),
+        patch("dwd.regions.strong.voter.VOTES_MAX", 5),
         patch("dwd.meta.core.shard.strong.commands.VOTES_MAX", 5),
     ):
         run_mortally(_live(Wan(rng, report), clients, Path(root), "ap" if seed % 2 else "witness", seconds, seed))
@@ -101,7 +101,7 @@ class _World:
     async def begin(self) -> None:
         """The bucket has objects before the other regions hear of it. One then gets disks from before the pact."""
         first, regions = self._sites[0], tuple(site.region for site in self._sites)
-        charter = encode_charter(Charter(identity=first.region.cluster, revision=1, regions=regions))
+        charter = encode_charter(FederationConfig(identity=first.region.cluster, revision=1, regions=regions))
         for site in self._sites:
             await site.initialise()
             site.on_applied = self._look
@@ -109,7 +109,7 @@ class _World:
         for key in KEYS[1:]:
             await self._clients.act(first, Verb.PUT, key)
         for site in self._sites:
-            await site.parts.council.learn(charter, deadline=site.soon())
+            await site.parts.paxos.learn(charter, deadline=site.soon())
         restore = self._forgetful.back_up()
         await first.parts.strong.turn_on(BUCKET, Replication(), deadline=first.soon())
         await self._finish()
@@ -215,9 +215,11 @@ class _World:
         await first.parts.strong.turn_off(pact, deadline=first.soon())
         await self._finish()
         await self._must(self._holders, Verb.GET)
-        for _ in range(int(PATIENCE_SECONDS / Keeper.idle_seconds)):  # a worker that has failed rests for longer
+        for _ in range(
+            int(PATIENCE_SECONDS / StrongReconciler.idle_seconds)
+        ):  # a worker that has failed rests for longer
             if any(site.rows("SELECT 1 FROM pacts") for site in self._sites):
-                await asyncio.sleep(Keeper.idle_seconds)
+                await asyncio.sleep(StrongReconciler.idle_seconds)
         findings = list(checkers.convergence(self._holders))
         for site in self._sites:
             await collect_garbage(site)

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.meta.core.shard.strong.rows import Decree, KeyVote
 from dwd.meta.core.shard.strong.votes import voted
-from dwd.strong.core.decrees import Motion, amended
+from dwd.regions.strong.core.decrees import Motion, amended
 from tests.history.record import is_acknowledged
 from tests.sim.strong.run import run
 
@@ -30,16 +30,16 @@ def _forgetful(decree: Decree, motion: Motion) -> Decree:
 
 PLANTED: dict[str, tuple[str, Any]] = {
     "promise-broken": ("dwd.meta.core.shard.strong.votes.voted", _faithless),
-    "minority-decides": ("dwd.strong.core.terms.quorum", lambda *_: 1),
-    "bytes-in-one-region": ("dwd.strong.core.terms.copies", lambda *_: 1),
-    "first-vote-counts": ("dwd.strong.core.decrees.newest", lambda votes: votes[0]),
-    "unchosen-is-read": ("dwd.strong.core.decrees.is_chosen", lambda _: True),
-    "draft-judged-twice": ("dwd.strong.core.decrees.amended", _forgetful),
-    "order-by-clock": ("dwd.strong.core.decrees.next_dot", lambda *_: 0),
-    "local-listing": ("dwd.strong.reading.Reading.settle_range", AsyncMock(return_value={})),
-    "old-disks-vote": ("dwd.strong.memory.Memory.require", AsyncMock()),
+    "minority-decides": ("dwd.regions.strong.core.bucket_config.quorum", lambda *_: 1),
+    "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.copies", lambda *_: 1),
+    "first-vote-counts": ("dwd.regions.strong.core.decrees.newest", lambda votes: votes[0]),
+    "unchosen-is-read": ("dwd.regions.strong.core.decrees.is_chosen", lambda _: True),
+    "draft-judged-twice": ("dwd.regions.strong.core.decrees.amended", _forgetful),
+    "order-by-clock": ("dwd.regions.strong.core.decrees.next_dot", lambda *_: 0),
+    "local-listing": ("dwd.regions.strong.reader.StrongReader.settle_range", AsyncMock(return_value={})),
+    "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require", AsyncMock()),
     "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.adopt", lambda *_: None),
-    "bytes-not-fetched": ("dwd.strong.carriage.Carriage.show", AsyncMock()),
+    "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.show", AsyncMock()),
 }
 
 

@@ -12,11 +12,11 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.base import spreadsheets
 from dwd.base.errors import NotFound
 from dwd.base.escaping import shell_word, visible, visible_json, visible_lines
 from dwd.base.exits import report
-from dwd.base.spreadsheets import guarded_csv
+from dwd.base.formats import spreadsheets
+from dwd.base.formats.spreadsheets import guarded_csv
 
 HIDDEN = "\x00\t\n\r\x1b\x7f\x9b\xad\u061c\u200b\u200d\u2028\u202e\u2066\u3164\ufe0f\udcff\U000e0041"
 KEYCAP = "1\ufe0f\u20e3"

@@ -7,9 +7,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base.numbers import NUMBER_MAX, parse_hex, parse_number
-from dwd.config.values import Address
-from dwd.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
-from dwd.settings.proposal import Texts
+from dwd.base.settings.proposal import Texts
+from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
+from dwd.runtime.config.values import Address
 
 HUGE = "9" * 5_000
 """More digits than Python itself would read."""

@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 
-from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.settings.catalogue import CATALOGUE
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_since, parse_time
 from dwd.base.job_arguments import normalized, with_plain_values
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import DAY_MS, GIB, HOUR_MS, MIB, TIB
-from dwd.config.load import load
+from dwd.node.config.load import load
 
 NOW = 1_772_402_400_000
 """2026-03-01T22:00Z"""

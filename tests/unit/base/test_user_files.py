@@ -11,12 +11,12 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
 from dwd.base.user_files import read_keys, read_secret, read_text
-from dwd.config.load import load
-from dwd.dr.repository.identities import Identity, read_identity
-from dwd.node.tls import ReloadingTls
+from dwd.features.backup.repository.identities import Identity, read_identity
+from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.net.pki.authority import create_authority
+from dwd.node.config.load import load
+from dwd.objects.s3client.credentials import host_keys
 from dwd.runtime.clock import SystemClock
-from dwd.s3client.credentials import host_keys
-from dwd.security.authority import create_authority
 from tools.file_readers import own_readers
 
 

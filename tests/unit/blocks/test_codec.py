@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import InvariantViolation
 from dwd.blocks.codec import encode, pieces_of, rebuild
 from dwd.blocks.isal import FragmentMath, IsalMath, PyeclibMath, fragment_math
-from dwd.placement.core.profiles import parse_profile
+from dwd.blocks.placement.core.profiles import parse_profile
 
 MATHS: list[FragmentMath] = [fragment_math(), PyeclibMath()]
 DATA = os.urandom(70_000)

@@ -13,8 +13,8 @@ import pytest
 
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.blocks.codec import encode, rebuild
-from dwd.devices.volumes.fragment import PAGE_BYTES
-from dwd.placement.core.profiles import ALIASES, Kind, Profile, parse_profile, scheme_for
+from dwd.blocks.devices.volumes.fragment import PAGE_BYTES
+from dwd.blocks.placement.core.profiles import ALIASES, Kind, Profile, parse_profile, scheme_for
 
 NAMED = [
     "none",

@@ -13,11 +13,11 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import Criticality, Goal, Policy
-from dwd.blocks.reading import locations
-from dwd.placement.core.choice import choose, validate
-from dwd.placement.core.domains import Domains, even_domains
-from dwd.placement.core.profiles import parse_scheme
-from tests.twins.memory_blocks import MemoryCluster, NodeTopology
+from dwd.blocks.placement.core.choice import choose, validate
+from dwd.blocks.placement.core.domains import Domains, even_domains
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.reader import locations
+from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
 
 OWNER = Owner(bucket="b", key="k")
 DATA = os.urandom(300_000)

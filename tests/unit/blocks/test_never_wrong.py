@@ -12,14 +12,14 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.base.policy import Policy
-from dwd.blocks.reading import locations
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.fragments import PutFragment
+from dwd.blocks.devices.volumes.fragment import PAGE_BYTES, FragmentKey
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.reader import locations
 from dwd.blocks.store import encode_block
-from dwd.blocks.writing import Encoded
-from dwd.devices.device import Device
-from dwd.devices.fragments import PutFragment
-from dwd.devices.volumes.fragment import PAGE_BYTES, FragmentKey
-from dwd.placement.core.profiles import parse_scheme
-from tests.twins.memory_blocks import MemoryCluster
+from dwd.blocks.writer import Encoded
+from tests.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
 PROFILES = ("replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-2", "raidz3-3", "rs-3-2")

@@ -11,18 +11,18 @@ from dwd.base.balance import Balancer, Strategy
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import NotFound
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
+from dwd.blocks.devices.fragments import Fetched, Purpose
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
 from dwd.blocks.latency import Latencies
-from dwd.blocks.reading import BlockReader
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
+from dwd.blocks.reader import BlockReader
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
-from dwd.devices.fragments import Fetched, Purpose
-from dwd.devices.volumes.fragment import FragmentKey, decode_head
-from dwd.placement.core.layout import Layout
-from dwd.placement.core.profiles import parse_profile
-from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.tasks import Tasks
-from tests.twins.memory_blocks import MemoryTopology, NodeTopology, SeededRng
-from tests.twins.virtual_time import VirtualClock, VirtualLoop
+from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
+from tests.fakes.virtual_time import VirtualClock, VirtualLoop
 
 OWNER = Owner(bucket="b", key="k")
 NODES, BLOCKS, READERS, READS, SETTLING = 7, 24, 8, 4_000, 30

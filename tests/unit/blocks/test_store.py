@@ -13,11 +13,11 @@ from dwd.base.blocks import Owner
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, Unavailable
 from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
-from dwd.blocks.reading import locations
-from dwd.devices.device import Device
-from dwd.devices.volumes.fragment import FragmentKey
-from dwd.placement.core.profiles import parse_scheme
-from tests.twins.memory_blocks import MemoryCluster
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.reader import locations
+from tests.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="a/key")
 BIG = os.urandom(600_001)

@@ -18,30 +18,30 @@ from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, NoSpace, NotFound, StorageFailed, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.fragments import FragmentRouter, Purpose, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.rpc.wire import decode_response, get_request, put_request
 from dwd.blocks.store import ErasureBlockStore
-from dwd.devices.device import Device
-from dwd.devices.fragments import FragmentRouter, Purpose, PutFragment
-from dwd.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.observability.otlp.spans import spans_of
-from dwd.observability.sampling import Kept
-from dwd.observability.tracing import Recording
-from dwd.placement.core.profiles import parse_scheme
-from dwd.rpc.bulk import dialer, listener
-from dwd.rpc.bulk.listener import BulkListener
-from dwd.rpc.bulk.tickets import BulkMode
-from dwd.rpc.channels import Channels
-from dwd.rpc.exchange.core.bundles import Bundles
-from dwd.rpc.exchange.core.serving import ServeLimits
-from dwd.rpc.server import RpcServer
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.rpc.bulk import dialer, listener
+from dwd.net.rpc.bulk.listener import BulkListener
+from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.exchange.core.batches import BatchCodec
+from dwd.net.rpc.exchange.core.server import ServerLimits
+from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import Authority, create_authority
-from dwd.security.credentials import Credential, request_certificate
-from tests.twins.carriers import MemoryWire
-from tests.twins.memory_blocks import CLUSTER, MemoryCluster
-from tests.twins.waiting import until
+from dwd.runtime.observability.otlp.spans import spans_of
+from dwd.runtime.observability.sampling import Kept
+from dwd.runtime.observability.tracing import Recording
+from tests.fakes.carriers import MemoryWire
+from tests.fakes.memory_blocks import CLUSTER, MemoryCluster
+from tests.fakes.waiting import until
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(2_000_001)
@@ -265,10 +265,10 @@ async def exchanged(server: FragmentServer, fragments: Sequence[PutFragment]) ->
     """What a node answers to a message that carries all of them."""
     answers: dict[int, DwError | None] = {}
     async with stream_to(server) as stream:
-        await stream.write(Bundles().join([(n, put_request(f, 20_000)) for n, f in enumerate(fragments)]))
+        await stream.write(BatchCodec().join([(n, put_request(f, 20_000)) for n, f in enumerate(fragments)]))
         await stream.finish()
         while (bundle := await stream.read()) is not None:
-            for number, answer, _ in Bundles().split(bundle):
+            for number, answer, _ in BatchCodec().split(bundle):
                 answers[number] = None
                 try:
                     decode_response(answer)
@@ -280,7 +280,7 @@ async def exchanged(server: FragmentServer, fragments: Sequence[PutFragment]) ->
 async def test_stream_ends_when_a_message_is_cut_short_inside_its_puts(tmp_path: Path) -> None:
     async with one_device(tmp_path) as (cluster, _, device), asyncio.timeout(20):
         server = FragmentServer(cluster.wire.services[NodeId(2)], cluster.clock)
-        whole = Bundles().join([(1, put_request(fragment(1, device), 20_000))])
+        whole = BatchCodec().join([(1, put_request(fragment(1, device), 20_000))])
         async with stream_to(server) as stream:
             await stream.write(whole + whole[:-1])
             with pytest.raises(Corrupt):
@@ -291,13 +291,15 @@ async def test_stream_ends_when_a_message_is_cut_short_inside_its_puts(tmp_path:
 async def test_no_more_answers_are_made_than_a_peer_takes(tmp_path: Path) -> None:
     async with one_device(tmp_path) as (cluster, remote, device), asyncio.timeout(20):
         await remote.put(NodeId(2), fragment(7, device), deadline=cluster.soon)
-        server = FragmentServer(cluster.wire.services[NodeId(2)], cluster.clock, limits=ServeLimits(window_bytes=1_000))
+        server = FragmentServer(
+            cluster.wire.services[NodeId(2)], cluster.clock, limits=ServerLimits(window_bytes=1_000)
+        )
         get = get_request(device.id, fragment(7, device).key, 0, 100, 20_000)
         async with stream_to(server, room=1) as stream, asyncio.TaskGroup() as tasks:
 
             async def ask() -> None:
                 for number in range(500):
-                    await stream.write(Bundles().join([(number, get)]))
+                    await stream.write(BatchCodec().join([(number, get)]))
                 await stream.finish()
 
             _ = tasks.create_task(ask())
@@ -305,7 +307,7 @@ async def test_no_more_answers_are_made_than_a_peer_takes(tmp_path: Path) -> Non
             while (bundle := await stream.read()) is not None:
                 for _ in range(100):  # a peer that takes its time
                     await asyncio.sleep(0)
-                at_once = [number for number, _, _ in Bundles().split(bundle)]
+                at_once = [number for number, _, _ in BatchCodec().split(bundle)]
                 assert len(at_once) <= 10, "more answers were made than there is room for"
                 answered.extend(at_once)
         assert sorted(answered) == list(range(500))

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from dwctl.status_page import alerts_line
 from dwctl.top.panels import panels
 from dwctl.top.rates import Rates
+from dwctl.views.status_page import alerts_line
 from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
 from dwd.pb.admin.v1 import alerts_pb2 as pb
 

@@ -7,16 +7,16 @@ from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
 
-from dwd.attestation.core.forms import sheet_of
-from dwd.base.compliance import CheckId, Framework, State
-from dwd.base.signed_reports import with_signature
+from dwd.base.formats.compliance import CheckId, Framework, State
+from dwd.base.formats.signed_reports import with_signature
+from dwd.base.reports.bodies import body_of
 from dwd.base.units import DAY_MS
-from dwd.papers.bodies import body_of
+from dwd.features.compliance.reports.core.forms import sheet_of
 from dwd.pb.admin.v1 import attestation_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2, reviews_pb2
-from tests.unit.attestation.test_packages import KEY, package
-from tests.unit.attestation.test_reports import START, days, made
 from tests.unit.dwctl.conftest import Node, Ran
+from tests.unit.features.compliance.reports.test_packages import KEY, package
+from tests.unit.features.compliance.reports.test_reports import START, days, made
 
 Dwctl = Callable[..., Ran]
 PUBLIC = KEY.public_key().public_bytes_raw().hex()

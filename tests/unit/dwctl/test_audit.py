@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from dwctl import watching
-from dwd.base.audit import verifier
+from dwctl import live_view
 from dwd.base.errors import Unavailable
+from dwd.base.formats.audit import verifier
 from dwd.pb.admin.v1 import audit_pb2 as pb
-from tests.unit.custody.test_verifier import GOLDEN
 from tests.unit.dwctl.conftest import Node, Ran
 from tests.unit.dwctl.test_events import answer_in_turn
+from tests.unit.features.audit.retention.test_verifier import GOLDEN
 
 Dwctl = Callable[..., Ran]
 EXPORT, PROOF = GOLDEN / "export-1.jsonl", GOLDEN / "proof-1.jsonl"
@@ -65,7 +65,7 @@ def test_tail_goes_on_at_another_node_where_it_was(dwctl: Dwctl, node: Node, mon
         raise Unavailable("dwctl.connection_lost", "gone") if len(cursors) == 1 else KeyboardInterrupt
 
     monkeypatch.setattr(node, "stream", stream)
-    monkeypatch.setattr(watching, "REFRESH_SECONDS", 0)
+    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0)
     ran = dwctl("audit", "tail", "-f", "--json")
     assert [json.loads(line)["sequence"] for line in ran.out.splitlines()] == [3, 5, 7]
 

@@ -153,4 +153,4 @@ def test_file_may_be_a_pipe(dwctl: Any, node: Node, line: str) -> None:
 def test_parsers_are_not_imported_when_a_verb_has_no_such_value() -> None:
     script = "import sys, dwctl.main, dwctl.jobs, dwctl.cmdline.tree; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    assert not {"dwd.base.quantities", "dwctl.papers"} & set(loaded)
+    assert not {"dwd.base.quantities", "dwctl.credentials"} & set(loaded)

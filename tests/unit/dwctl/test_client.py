@@ -28,10 +28,10 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.ids import ClusterId, NodeId
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import request_certificate
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import Authority, create_authority
-from dwd.security.credentials import request_certificate
 
 Code = grpc.StatusCode
 

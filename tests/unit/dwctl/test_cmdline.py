@@ -18,7 +18,7 @@ import yaml
 from dwctl.client import AdminClient
 from dwctl.cmdline import effects, tree
 from dwctl.cmdline.shared import PREFIX
-from dwctl.commands import device
+from dwctl.commands.blocks import device
 from dwctl.main import command_tree
 from dwctl.tables import names, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -80,7 +80,7 @@ def test_a_number_is_refused_when_it_is_out_of_its_range(dwctl: Dwctl, node: Nod
 
 
 def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
-    needless = ("pydantic", "rich", "yaml", "dwd.pb.admin.v1.drills_pb2", "dwctl.commands.node")
+    needless = ("pydantic", "rich", "yaml", "dwd.pb.admin.v1.drills_pb2", "dwctl.commands.node.verbs")
     code = (
         "import contextlib, sys, dwctl.client as c, dwctl.main, grpc\n"
         "c.connect = lambda _: contextlib.nullcontext(c.AdminClient(grpc.insecure_channel('127.0.0.1:1'), ''))\n"

@@ -223,7 +223,7 @@ def test_heavy_modules_are_imported_only_by_commands_that_need_them() -> None:
 def test_help_is_shown_without_what_talks_to_clusters() -> None:
     """They take a second to import, and nobody waits for that to read a page."""
     heavy = ("grpc", "google.protobuf", "http.client", "asyncio", "cryptography", "pydantic", "ssl", "aiohttp", "lxml")
-    heavy += ("rich", "dwctl.commands.bucket", "dwctl.dev.commands")
+    heavy += ("rich", "dwctl.commands.objects.bucket", "dwctl.dev.commands")
     code = (
         "import sys; sys.argv = ['dwctl', '--help']\n"
         "from dwctl.main import main\n"

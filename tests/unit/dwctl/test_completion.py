@@ -13,7 +13,7 @@ import pytest
 
 from dwctl.client import AdminClient
 from dwctl.cmdline import values
-from dwctl.cmdline.completing import completions
+from dwctl.cmdline.completer import completions
 from dwctl.commands.completion import SCRIPTS, Shell
 from dwctl.context import read_cluster
 from dwctl.main import command_tree

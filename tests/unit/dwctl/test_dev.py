@@ -28,7 +28,7 @@ from dwctl.dev.layout import (
     write_config,
 )
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, Unavailable
-from dwd.config.load import load
+from dwd.node.config.load import load
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import layout_pb2
 from tests.unit.dwctl.conftest import Ran

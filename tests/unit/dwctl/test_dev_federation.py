@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from dwctl.dev import federation, processes
-from dwctl.dev.choosing import choose
-from dwctl.dev.federation_plan import RELAY, Wish, plan_federation, region_names
+from dwctl.dev.federation_plan import RELAY, FederationSpec, plan_federation, region_names
 from dwctl.dev.layout import DevFolder, load_plan, make_plan
+from dwctl.dev.selection import choose
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.clock import SystemClock
-from tests.twins.waiting import PATIENCE_SECONDS
+from tests.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.dwctl.conftest import Ran
 
 Dwctl = Callable[..., Ran]
@@ -27,7 +27,7 @@ Link = Callable[..., Any]
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevFolder]:
     made = DevFolder(root=tmp_path_factory.mktemp("federation"))
-    plan_federation(made, Wish(regions=("eu", "us", "ap"), nodes=2))
+    plan_federation(made, FederationSpec(regions=("eu", "us", "ap"), nodes=2))
     yield made
     processes.stop(made, [RELAY])
 
@@ -116,4 +116,4 @@ def test_regions_that_cannot_be_made_are_refused(said: str, witness: str) -> Non
 def test_no_federation_is_planned_over_a_cluster(tmp_path: Path) -> None:
     make_plan(DevFolder(root=tmp_path), nodes=1, profile="auto")
     with pytest.raises(InvalidArgument, match="holds a cluster"):
-        plan_federation(DevFolder(root=tmp_path), Wish(regions=("eu", "us")))
+        plan_federation(DevFolder(root=tmp_path), FederationSpec(regions=("eu", "us")))

@@ -12,15 +12,15 @@ from typing import Any
 import pytest
 import typer
 
-from dwctl.diagnosis import collecting, doctor_page
+from dwctl.diagnosis import collector, doctor_page
 from dwctl.main import command_tree
 from dwd.base.errors import DeadlineExceeded, PermissionDenied, Unavailable
-from dwd.diagnosis.core.doctor import examine
+from dwd.features.diagnosis.core.doctor import examine
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
-from tests.twins.secrets import planted_secrets
-from tests.unit.diagnosis.test_checks import FIRING
+from tests.fakes.secrets import planted_secrets
 from tests.unit.dwctl.conftest import Node, Ran
+from tests.unit.features.diagnosis.test_checks import FIRING
 
 Dwctl = Callable[..., Ran]
 PLANTED = planted_secrets()
@@ -136,7 +136,7 @@ def test_bundle_changes_no_file_when_it_is_refused_or_interrupted(
         raise KeyboardInterrupt
 
     node.answers["ClusterStatus"] = STATUS
-    monkeypatch.setattr(collecting.Collector, "collect", interrupted)
+    monkeypatch.setattr(collector.Collector, "collect", interrupted)
     folder = tmp_path / "out"
     folder.mkdir()
     (folder / "old").write_text("mine")

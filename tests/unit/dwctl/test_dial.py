@@ -14,9 +14,9 @@ import pytest
 from dwctl import dial
 from dwctl.client import channel_options
 from dwd.base.ids import ClusterId, NodeId
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import request_certificate
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority
-from dwd.security.credentials import request_certificate
 
 Dialled = Callable[..., list[str]]
 CLOCK = SystemClock()

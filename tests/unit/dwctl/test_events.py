@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from dwctl import watching
-from dwctl.commands import events
+from dwctl import live_view
+from dwctl.commands.cluster import events
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import events_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2
@@ -39,7 +39,7 @@ def answer_in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, *answers: Any) -
         return answer
 
     monkeypatch.setattr(node, "ask", ask)
-    monkeypatch.setattr(watching, "REFRESH_SECONDS", 0)
+    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0)
     return asked
 
 

@@ -14,22 +14,22 @@ from typing import Any
 import apsw
 import pytest
 
-from dwctl.commands import geo as verbs
-from dwd.admin.rpc.geo import GeoServicer
+from dwctl.commands.regions import geo as verbs
+from dwd.api.admin.rpc.geo import GeoServicer
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.units import DAY_MS
-from dwd.failover.core import moves
-from dwd.geo import anti_entropy, sharing
-from dwd.geo.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
-from dwd.meta.core.shard.shared import survey
-from dwd.rpc.guard import calling
+from dwd.meta.core.shard.replication import anti_entropy as survey
+from dwd.net.rpc.guard import calling
+from dwd.regions.failover.core import transitions
+from dwd.regions.replication import anti_entropy, shard_config
+from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.runtime.pacing import TokenBucket
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.regions import BUCKET, USER, Site, World, federation
-from tests.twins.waiting import until
-from tests.unit.admin.settings.desk import operator
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.fakes.waiting import until
+from tests.unit.api.admin.settings.desk import operator
 
 Geo = Callable[..., Awaitable[Any]]
 TABLES = ("objects", "inline_data", "tombstones", "buckets", "shares", "entries", "leaves", "feeds", "debts")
@@ -107,8 +107,8 @@ async def test_status_and_lag_tell_what_waits_when_a_link_is_cut(world: World, g
 
 async def test_checks_do_not_pass_where_nothing_is_replicated_any_more(world: World, geo: Geo) -> None:
     eu, us = world.sites
-    charter = await eu.parts.council.change(lambda charter: moves.remove(charter, 2), deadline=soon())
-    await eu.parts.council.greet(charter.numbered(2), charter, deadline=soon())
+    charter = await eu.parts.paxos.change(lambda charter: transitions.remove(charter, 2), deadline=soon())
+    await eu.parts.paxos.greet(charter.numbered(2), charter, deadline=soon())
     alone, removed = await geo(eu, "verify"), await geo(us, "status", "--check")
     assert (alone.code, removed.code) == (2, 1)
     assert "nothing to compare" in alone.err
@@ -160,7 +160,7 @@ async def test_region_with_an_older_database_gets_everything_again(
 async def test_only_force_brings_back_what_was_deleted_long_ago(
     world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sharing, "TOMBSTONE_MS_MIN", -DAY_MS)
+    monkeypatch.setattr(shard_config, "TOMBSTONE_MS_MIN", -DAY_MS)
     eu, us = world.sites
     await us.put("k", b"x")
     await rest(world)
@@ -211,7 +211,7 @@ async def test_worker_compares_after_a_link_has_healed(world: World, monkeypatch
     assert sum(isinstance(ask, CompareRoot) for _, _, ask in world.wires.carried) == 1
     world.wires.cut("eu", "us")
     restore()
-    await eu.parts.herald.greet_all(known)
+    await eu.parts.gossip.greet_all(known)
     world.wires.heal()
     worker.idle_seconds = 0.02
     eu.workers.resume(worker.name)

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from dwctl.metrics.figures import figure
-from dwctl.metrics.graph import graph
-from dwctl.metrics.plot import Curve, plot
+from dwctl.commands.features.metrics.figures import figure
+from dwctl.commands.features.metrics.graph import graph
+from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.top import past
 from dwd.pb.admin.v1 import events_pb2
 from dwd.pb.admin.v1 import metrics_pb2 as pb

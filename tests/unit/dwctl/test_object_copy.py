@@ -14,18 +14,18 @@ from typing import Any
 import pytest
 
 from dwctl.copying.tree import Tree, partial_name
-from dwd.admin.context import OPERATOR
-from dwd.admin.rpc import objects
-from dwd.admin.rpc.bulk import BulkServicer
+from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc import objects
+from dwd.api.admin.rpc.bulk import BulkServicer
 from dwd.base import wire
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.units import MIB
+from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.pb.admin.v1 import bulk_pb2, jobs_pb2
-from dwd.transfer.own_bucket import OwnBucket
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.object_node import object_node
-from tests.twins.two_sides import fill, held, put_in_parts
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import object_node
+from tests.fakes.two_sides import fill, held, put_in_parts
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -68,7 +68,7 @@ async def served(tmp_path: Path, node: Node, dwctl: Dwctl, monkeypatch: pytest.M
     monkeypatch.setattr("dwctl.copying.download.RANGE_BYTES", 4 * MIB)
     monkeypatch.setattr("dwctl.copying.nodes.PAUSES", (0.0,))
     monkeypatch.setattr("dwctl.copying.run.BULK_OBJECTS_MAX", 3)
-    monkeypatch.setattr("dwd.admin.rpc.objects.LIST_PAGE_MAX", 2)
+    monkeypatch.setattr("dwd.api.admin.rpc.objects.LIST_PAGE_MAX", 2)
     monkeypatch.setattr("dwd.runtime.portable.sync_file_system", lambda _: None)  # it waits for other tests' files
     async with object_node(tmp_path / "node") as made:
         await made.service.create_bucket(Caller(user="u", access_key="k", admin=True), "bkt", deadline=soon())

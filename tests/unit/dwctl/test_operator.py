@@ -15,12 +15,12 @@ import pytest
 
 from dwctl import renewal
 from dwctl.context import ClusterContext, read_cluster
-from dwctl.papers import load_papers, read_papers
+from dwctl.credentials import load_credentials, read_credentials
 from dwd.base.errors import AlreadyExists, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.ids import ClusterId
+from dwd.net.pki.authority import Authority, create_authority
 from dwd.pb.admin.v1 import operators_pb2 as pb
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import Authority, create_authority
 from tests.unit.dwctl.conftest import Node, Ran
 from tests.unit.dwctl.test_papers import Moved, write
 
@@ -73,7 +73,7 @@ def test_added_operator_gets_a_directory_that_dwctl_can_use_and_the_key_is_never
     out = tmp_path / "ann"
     ran = dwctl("operator", "add", "ann", "--role", "auditor", "--out", str(out), "--json")
     assert (ran.code, ran.document["role"]) == (0, "auditor")
-    papers = load_papers(read_cluster(out / "cluster.json"))
+    papers = load_credentials(read_cluster(out / "cluster.json"))
     assert papers.name == "ann"
     assert json.loads((out / "cluster.json").read_text())["nodes"][0]["grpc"] == "h1:7400"
     assert {stat.S_IMODE(file.stat().st_mode) for file in out.iterdir()} == {0o600}
@@ -142,7 +142,7 @@ def context(cluster: Path, authority: Authority) -> ClusterContext:
 
 
 def days_left(context: ClusterContext) -> float:
-    return load_papers(context).seconds_left(CLOCK.unix_ms()) / 86_400
+    return load_credentials(context).seconds_left(CLOCK.unix_ms()) / 86_400
 
 
 def test_certificate_is_renewed_for_the_same_key_when_two_thirds_are_over(
@@ -173,7 +173,7 @@ def test_certificate_is_renewed_when_the_cluster_signs_with_a_new_authority(
     node: Any = Signing(new)
     node.bundle = new.certificate + authority.certificate
     renewal.renew_when_due(node, context)
-    assert read_papers(context).is_of_present_authority
+    assert read_credentials(context).is_of_present_authority
 
 
 @pytest.mark.parametrize(

@@ -19,16 +19,16 @@ from typing import Any
 import grpc
 import pytest
 
-from dwctl import dial, papers, probe
+from dwctl import credentials, dial, probe
 from dwctl.client import connect
 from dwctl.context import ClusterContext, read_cluster
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.exits import Exit, exit_code
 from dwd.base.ids import ClusterId, NodeId
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import Authority, create_authority
-from dwd.security.credentials import Credential, request_certificate
 from tests.unit.dwctl.conftest import Ran
 
 DAY_MS = 86_400_000
@@ -85,7 +85,7 @@ def refusal(context: ClusterContext) -> DwError:
 
 
 def test_papers_name_the_operator_and_its_cluster(context: ClusterContext) -> None:
-    found = papers.load_papers(context)
+    found = credentials.load_credentials(context)
     assert (found.name, found.cluster_id) == ("ann", HERE)
     assert "PRIVATE" not in repr(found)
 
@@ -140,7 +140,7 @@ def test_key_is_refused_when_others_can_read_it(context: ClusterContext, mode: i
 
 def test_certificate_may_be_read_by_others_unless_the_key_stands_beside_it(context: ClusterContext) -> None:
     context.certificate.chmod(0o644)
-    papers.load_papers(context)
+    credentials.load_credentials(context)
     context.certificate.write_bytes(context.certificate.read_bytes() + context.key.read_bytes())
     assert type(refusal(context)) is PermissionDenied
 
@@ -179,7 +179,7 @@ def test_clock_two_days_off_is_told(context: ClusterContext, days: int, monkeypa
     """Behind, the certificate is not valid yet; ahead, one of a day has run out."""
     authority = create_authority(HERE, clock=SystemClock())
     write(context, authority.issue_operator("ann", clock=SystemClock(), lasting=timedelta(days=1)))
-    monkeypatch.setattr(papers, "now_unix_ms", Moved(days).unix_ms)
+    monkeypatch.setattr(credentials, "now_unix_ms", Moved(days).unix_ms)
     found = refusal(context)
     assert found.code == f"context.certificate_{'not_yet_valid' if days < 0 else 'expired'}"
     assert exit_code(found) == Exit.DENIED
@@ -254,7 +254,7 @@ def test_node_says_that_our_certificate_has_expired_when_clocks_differ(
     context: ClusterContext, authority: Authority, listening: Callable[..., str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write(context, authority.issue_operator("ann", clock=Moved(-3), lasting=timedelta(days=2)))
-    monkeypatch.setattr(papers, "now_unix_ms", Moved(-2).unix_ms)
+    monkeypatch.setattr(credentials, "now_unix_ms", Moved(-2).unix_ms)
     monkeypatch.setattr(probe, "now_unix_ms", lambda: SystemClock().unix_ms())
     found = refusal(at(context, listening(authority)))
     assert (found.code, exit_code(found)) == ("dwctl.refused_by_node", Exit.DENIED)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.commands import bucket
+from dwctl.commands.objects import bucket
 from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, heal_pb2, lifecycle_pb2, profiles_pb2

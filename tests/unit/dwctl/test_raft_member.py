@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.commands import raft_member
+from dwctl.commands.raft import raft_member
 from dwd.base.errors import SafetyRefused
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran

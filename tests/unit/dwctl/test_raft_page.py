@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from dwctl import raft_page
+from dwctl.views import raft_page
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran
 

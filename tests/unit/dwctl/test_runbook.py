@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from dwctl.runbooks import following
+from dwctl.runbooks import follower
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 from tests.unit.dwctl.conftest import Ran
 
@@ -27,10 +27,10 @@ def test_cancel_kills_the_script_but_not_one_that_undoes(
     client = Mock(runbooks_pb=pb)
     client.change.return_value = pb.RunbookScript(script=f"sleep {pause}; touch {tmp_path}/end", seconds=60)
     client.ask.return_value = pb.RunbookRun(state="cancelling", steps=[pb.RunbookStep(step="a", state=state)])
-    monkeypatch.setattr(following, "LOOK_SECONDS", 0.01)
-    following.Follower("j1", None, Mock(), scripts=True)._run_script(client, pb.RunbookStep(step="a"))
+    monkeypatch.setattr(follower, "LOOK_SECONDS", 0.01)
+    follower.Follower("j1", None, Mock(), scripts=True)._run_script(client, pb.RunbookStep(step="a"))
     assert (tmp_path / "end").exists() is ends
 
 
 def test_script_is_killed_at_its_time_out() -> None:
-    assert following.run_script("sleep 5", {}, 0.01) is None
+    assert follower.run_script("sleep 5", {}, 0.01) is None

@@ -12,11 +12,11 @@ import pytest
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 
-from dwctl.papers import now_unix_ms
-from dwd.advisories.core.judging import day_of
+from dwctl.credentials import now_unix_ms
 from dwd.base.units import DAY_MS
+from dwd.features.vulnerabilities.core.matcher import day_of
 from dwd.pb.admin.v1 import advisories_pb2 as pb
-from tests.twins.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
+from tests.fakes.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]

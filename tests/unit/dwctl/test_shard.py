@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dwd.admin.rpc.shards import criteria_table
+from dwd.api.admin.rpc.shards import criteria_table
 from dwd.pb.admin.v1 import jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import shards_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran

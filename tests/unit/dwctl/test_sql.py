@@ -14,8 +14,8 @@ import pyarrow as pa
 import pytest
 
 from dwctl.cmdline.tree import spelled_out
-from dwctl.commands.sql import prompt, results
-from dwctl.commands.sql.asking import for_people
+from dwctl.commands.features.sql import prompt, results
+from dwctl.commands.features.sql.request import for_people
 from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.pb.admin.v1 import sql_pb2 as pb

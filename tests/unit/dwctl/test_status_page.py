@@ -8,10 +8,10 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from dwctl import heal_page
 from dwctl.session import as_document
-from dwctl.status_page import for_people
 from dwctl.tables import Column, plain, shown, table
+from dwctl.views import heal_page
+from dwctl.views.status_page import for_people
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
 from tests.unit.dwctl.conftest import Node, Ran

@@ -18,10 +18,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from rich.console import Console
 
+from dwctl.live_view import show
 from dwctl.output import Output
 from dwctl.tables import Column, laid_out, table
 from dwctl.terminal import columns_of
-from dwctl.watching import show
 from tests.sampling import examples
 from tests.unit.dwctl.conftest import Node, Ran
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dwctl.commands.topology import _drawn, _notes
+from dwctl.commands.cluster.topology import _drawn, _notes
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import topology_pb2 as pb

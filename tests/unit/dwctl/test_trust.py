@@ -11,9 +11,9 @@ from dwctl.context import ClusterContext, read_cluster
 from dwctl.trust import is_certificate_of, learn_authorities, merge, trust_file
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
-from dwd.security.authority import create_authority
-from dwd.security.trust import authority_name
-from tests.twins.manual_clock import ManualClock
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.trust import authority_name
+from tests.fakes.manual_clock import ManualClock
 
 CLOCK = ManualClock()
 

@@ -10,18 +10,18 @@ from typing import Any
 
 import pytest
 
-from dwctl import watching
-from dwctl.commands.upgrade import beginning
+from dwctl import live_view
+from dwctl.commands.features.upgrade import launch
 from dwctl.context import ClusterContext, read_cluster
 from dwctl.plans import plan_seconds
 from dwctl.releases import mismatch
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
+from dwd.features.upgrade.core.arguments import parse_spec
+from dwd.features.upgrade.core.values import Method, OnFailure, Stage, UpgradeSpec
+from dwd.features.upgrade.preflight import RELEASE_SECONDS, SOURCE_SECONDS
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
-from dwd.upgrade.core.arguments import order_of
-from dwd.upgrade.core.values import Method, OnFailure, Order, Stage
-from dwd.upgrade.preflight import RELEASE_SECONDS, SOURCE_SECONDS
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -55,7 +55,7 @@ def in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, method: str, *answers: 
         return ask(called, request, **options)
 
     monkeypatch.setattr(node, "ask", asked)
-    monkeypatch.setattr(watching, "REFRESH_SECONDS", 0)
+    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0)
     return left
 
 
@@ -73,7 +73,7 @@ def old(node: Node, cluster: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
 
 
 def test_the_words_of_dwctl_are_those_of_the_daemon() -> None:
-    assert list(map(str, (*beginning.Method, *beginning.OnFailure))) == list(map(str, (*Method, *OnFailure)))
+    assert list(map(str, (*launch.Method, *launch.OnFailure))) == list(map(str, (*Method, *OnFailure)))
     assert [*STAGES, "done", "failed"] == list(Stage)
 
 
@@ -85,7 +85,7 @@ def test_every_option_of_start_reaches_the_order(dwctl: Dwctl, node: Node) -> No
     ends(node, state="done")
     options = "--method hook --canary n2 --soak 0s --on-failure rollback --auto-finalize 72h --at-once 2 --drain 9s"
     assert dwctl("upgrade", "start", "1.1.0", "-y", "--waive", "disk", "--waive", "backups", *options.split()).code == 0
-    assert order_of(dict(node.asked)["StartJob"].arguments) == Order(
+    assert parse_spec(dict(node.asked)["StartJob"].arguments) == UpgradeSpec(
         target="1.1.0",
         method=Method.HOOK,
         canary="n2",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from dwd.features.upgrade.regions.core.spec import parse_rollout_spec
 from dwd.pb.admin.v1 import jobs_pb2
 from dwd.pb.admin.v1 import region_upgrades_pb2 as pb
-from dwd.upgrade.regions.core.wishes import wishes_of
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -23,7 +23,7 @@ def test_every_option_of_start_reaches_the_job(dwctl: Dwctl, node: Node) -> None
     node.answers = {"PlanJob": jobs_pb2.JobPlanInfo(steps=["us"]), "StartJob": jobs_pb2.StartJobReply(job="j7")}
     options = "--region us --region eu --hold 2m --approve-at 100,5 --soak 0s --waive backups --no-wait -y"
     assert dwctl("upgrade", "regions", "start", "1.1.0", *options.split()).code == 0
-    wishes = wishes_of(dict(node.asked)["StartJob"].arguments)
+    wishes = parse_rollout_spec(dict(node.asked)["StartJob"].arguments)
     assert (wishes.regions, wishes.hold_seconds, wishes.gates) == (("us", "eu"), 120, (5, 100))
     assert {one.name: one.value for one in wishes.roll} == {"target": "1.1.0", "soak": "0", "waive": "backups"}
 

@@ -14,7 +14,7 @@ from rich.text import Text
 import dwctl
 from dwctl.output import Output, print_bytes
 from dwctl.runbooks import page
-from dwd.dr.runbooks.core.templates import for_people
+from dwd.features.runbooks.core.templates import for_people
 from dwd.pb.admin.v1 import runbooks_pb2
 from tests.cli import samples
 from tests.cli.lines import lines

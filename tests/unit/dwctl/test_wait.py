@@ -52,7 +52,7 @@ def test_exit_code_tells_whether_all_hold(dwctl: Dwctl, node: Node, conditions: 
 def test_it_waits_on_when_no_node_answers_at_first(dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     later = [HealStatusReply(degraded=2), HealStatusReply(degraded=0)]
     monkeypatch.setattr(
-        "dwctl.watching.time", SimpleNamespace(sleep=lambda _: node.answers.update(HealStatus=later.pop(0)))
+        "dwctl.live_view.time", SimpleNamespace(sleep=lambda _: node.answers.update(HealStatus=later.pop(0)))
     )
     node.answers["HealStatus"] = Unavailable("rpc.unreachable", "nobody answers")
     assert dwctl("wait", "heal=done", "--timeout", "0s").code == 5

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from dwctl import watching
+from dwctl import live_view
 from dwd.base.errors import DwError, NotFound, Unavailable
 
 GONE = Unavailable("t.gone", "the node went away")
@@ -30,7 +30,7 @@ class World:
         yield iter(self.answers.pop(0))
 
     def follow(self, count: int) -> list[Any]:
-        return list(islice(watching.follow(self.connect, ask), count))
+        return list(islice(live_view.follow(self.connect, ask), count))
 
 
 def ask(client: Any) -> str:
@@ -42,7 +42,7 @@ def ask(client: Any) -> str:
 
 @pytest.fixture(autouse=True)
 def _hurry(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watching, "REFRESH_SECONDS", 0.0)
+    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0.0)
 
 
 def test_another_node_is_asked_when_the_one_that_answered_goes_away() -> None:
@@ -65,7 +65,7 @@ def test_error_is_raised_when_no_other_node_would_know_better() -> None:
 def test_last_page_stays_below_a_remark_when_nobody_answers() -> None:
     sink = io.StringIO()
     console = Console(file=sink, width=60, height=10, force_terminal=True, highlight=False)
-    watching.show(console, iter(["a page", GONE]), lambda found, height: f"{found} of {height}")
+    live_view.show(console, iter(["a page", GONE]), lambda found, height: f"{found} of {height}")
     shown = sink.getvalue()
     assert "a page of 9" in shown
     assert "not up to date, trying other nodes: the node went away" in shown

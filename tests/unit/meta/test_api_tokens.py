@@ -18,7 +18,7 @@ from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
-from tests.twins.meta_group import EPOCH_MS, Group
+from tests.fakes.meta_group import EPOCH_MS, Group
 
 LATER_MS = EPOCH_MS + 1_000_000
 SCOPES = (

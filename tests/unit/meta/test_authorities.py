@@ -18,8 +18,8 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityState, Domain, NodeAddresses, SealedRing
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
-from dwd.security.boxes import HEADER, NONCE_BYTES, SALT_BYTES, TAG_BYTES
-from tests.twins.meta_group import Group
+from dwd.net.keys.boxes import HEADER, NONCE_BYTES, SALT_BYTES, TAG_BYTES
+from tests.fakes.meta_group import Group
 
 NODES = (NodeId(1), NodeId(2))
 FIRST, SECOND, THIRD = "a" * 16, "b" * 16, "c" * 16

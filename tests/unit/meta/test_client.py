@@ -13,7 +13,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.rows import BucketState
-from dwd.meta.core.once import Once
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, DeleteSeen, PutObject
 from dwd.meta.core.shard.queries import GetCounts, GetObject, HeadObject, ListObjects
 from dwd.meta.core.shard.upload_queries import ListUploads
@@ -21,10 +21,10 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.raft.core.types import MemberRole
 from dwd.runtime.clock import SystemRng
-from tests.twins.memory_transport import MemoryNetwork
-from tests.twins.meta_group import SHARD
-from tests.twins.meta_nodes import CLOCK, Node, configuration, running, soon
-from tests.twins.waiting import PATIENCE_SECONDS, until
+from tests.fakes.memory_transport import MemoryNetwork
+from tests.fakes.meta_group import SHARD
+from tests.fakes.meta_nodes import CLOCK, Node, configuration, running, soon
+from tests.fakes.waiting import PATIENCE_SECONDS, until
 
 
 def put(key: str, **changes: Any) -> PutObject:

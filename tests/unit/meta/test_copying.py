@@ -11,9 +11,9 @@ import pytest
 
 from dwd.base.errors import Corrupt, NoSpace
 from dwd.meta.core.shard.commands import PutObject
-from dwd.meta.store import copying, database
+from dwd.meta.store import database, online_copy
 from dwd.raft.snapshots.pages import HASH_BYTES, hash_pages
-from tests.twins.meta_group import Group
+from tests.fakes.meta_group import Group
 
 
 def put(group: Group, first: int, count: int) -> None:
@@ -23,8 +23,8 @@ def put(group: Group, first: int, count: int) -> None:
 
 def between_steps(monkeypatch: pytest.MonkeyPatch, work: Callable[[], None]) -> None:
     """Do `work` once the copy's transaction has begun, and copy page by page."""
-    monkeypatch.setattr(copying, "PAGES_A_STEP", 1)
-    monkeypatch.setattr(copying, "_require_space", lambda directory, size: work())
+    monkeypatch.setattr(online_copy, "PAGES_A_STEP", 1)
+    monkeypatch.setattr(online_copy, "_require_space", lambda directory, size: work())
 
 
 def keys(path: Path) -> int:
@@ -69,7 +69,7 @@ def test_copy_is_of_the_new_generation_when_a_snapshot_took_the_place_of_the_old
 ) -> None:
     put(shard, 0, 5)
     meta = shard.machine.copy_snapshot(tmp_path / "other")
-    path, real = shard.machine.live.path, copying.copy_database
+    path, real = shard.machine.live.path, online_copy.copy_database
 
     def copy(source: Path, target: Path, *, vfs: str) -> object:
         if source == path:
@@ -90,12 +90,14 @@ def test_corrupt_when_the_database_to_copy_is_damaged(shard: Group, tmp_path: Pa
     shard.close()
     path.write_bytes(content)
     with pytest.raises((Corrupt, apsw.NotADBError)):
-        copying.copy_database(path, tmp_path / "copy", vfs="")
+        online_copy.copy_database(path, tmp_path / "copy", vfs="")
 
 
 def test_no_space_when_the_copy_would_not_fit(shard: Group, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     put(shard, 0, 5)
-    monkeypatch.setattr(copying.shutil, "disk_usage", lambda path: SimpleNamespace(free=copying.SPACE_LEFT_BYTES))
+    monkeypatch.setattr(
+        online_copy.shutil, "disk_usage", lambda path: SimpleNamespace(free=online_copy.SPACE_LEFT_BYTES)
+    )
     with pytest.raises(NoSpace):
         shard.machine.copy_snapshot(tmp_path / "copy")
     assert not (tmp_path / "copy").exists()

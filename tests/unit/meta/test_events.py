@@ -24,8 +24,8 @@ from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import SetVersion
-from tests.twins.meta_group import Group
-from tests.twins.meta_nodes import add_node
+from tests.fakes.meta_group import Group
+from tests.fakes.meta_nodes import add_node
 from tests.unit.meta.test_codec import sample
 
 N1, N2 = NodeId(1), NodeId(2)

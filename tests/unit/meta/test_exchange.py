@@ -24,7 +24,6 @@ from dwd.base.errors import (
 from dwd.base.ids import ClusterId, GroupId, LogIndex, NodeId, ReplicaId, Stamp
 from dwd.base.units import MIB
 from dwd.meta.admission import check_proposal
-from dwd.meta.audit import Audit
 from dwd.meta.codec import decode_envelope, encode_envelope, encode_question
 from dwd.meta.core.apply import Envelope
 from dwd.meta.core.control.commands import RemoveNode
@@ -37,19 +36,20 @@ from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.meta.rpc.peers import GrpcPeers
 from dwd.meta.rpc.service import ASIDE_BYTES, MetaService
 from dwd.meta.rpc.silence import SILENT_SECONDS
+from dwd.meta.state_check import StateChecker
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.peers import Peer
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.exchange.core.server import ServerLimits
+from dwd.net.rpc.server import RpcServer
 from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.rpc.gaps import HEARD_LOOKS, OVERLOADED_MS, Gaps
-from dwd.rpc.channels import Channels
-from dwd.rpc.exchange.core.serving import ServeLimits
-from dwd.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority
-from dwd.security.credentials import Credential, request_certificate
-from dwd.security.peers import Peer
-from tests.twins.manual_clock import ManualClock
-from tests.twins.waiting import until
-from tests.twins.windows import fix_windows
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.waiting import until
+from tests.fakes.windows import fix_windows
 
 CLUSTER = ClusterId("c1" * 16)
 CLOCK = SystemClock()
@@ -120,7 +120,7 @@ async def connected(
     authority = create_authority(CLUSTER, clock=CLOCK)
     everyone, groups = Everyone(), Groups()
     server = RpcServer("127.0.0.1:0", credential(authority, SERVER), everyone, clock=CLOCK)
-    service = MetaService(groups, leading, Audit(Everyone()), CLOCK, gaps)  # type: ignore[arg-type]
+    service = MetaService(groups, leading, StateChecker(Everyone()), CLOCK, gaps)  # type: ignore[arg-type]
     server.add(service.register)
     everyone.addresses[SERVER] = f"127.0.0.1:{await server.start()}"
     channels = Channels(credential(authority, CLIENT), everyone)
@@ -428,7 +428,7 @@ async def test_a_node_tells_what_it_leads_and_hands_over_when_asked() -> None:
 async def test_nothing_more_is_taken_from_a_peer_that_does_not_read_its_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("dwd.meta.rpc.service.STREAM_LIMITS", ServeLimits(window_bytes=MIB))
+    monkeypatch.setattr("dwd.meta.rpc.service.STREAM_LIMITS", ServerLimits(window_bytes=MIB))
     question = encode_question(HeadObject(bucket="b", key="k" * (MIB // 4)))
     fix_windows(monkeypatch)
     async with connected() as (_, groups, _server):

@@ -13,13 +13,13 @@ import pytest
 
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
-from dwd.emptying.listing import Listing
 from dwd.meta import freshness
 from dwd.meta.core.control.commands import CreateBucket, CreateUser, DeleteUser
 from dwd.meta.core.control.queries import GetUser
 from dwd.meta.freshness import FRESHNESS_SECONDS, Freshness
-from tests.twins.meta_nodes import CLOCK, Node, running, soon
-from tests.twins.waiting import until
+from dwd.objects.bulk_delete.listing import Listing
+from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.fakes.waiting import until
 
 LATER = FRESHNESS_SECONDS + 0.1
 
@@ -275,7 +275,7 @@ async def test_jobs_that_delete_objects_stop_on_a_lagging_copy(tmp_path: Path, m
     async with follower(tmp_path) as watched:
         make_room = full(watched.applier)
         await watched.leader.client.control(CreateBucket(name="new", owner="u", profile="none"), deadline=soon())
-        listing = Listing(meta=watched.node.client, clock=CLOCK, wish=SimpleNamespace(bucket="new"))
+        listing = Listing(meta=watched.node.client, clock=CLOCK, spec=SimpleNamespace(bucket="new"))
         row = await listing.bucket()
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(listing.same_bucket(row.created), 0.2)

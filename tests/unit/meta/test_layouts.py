@@ -16,7 +16,7 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.shard.commands import AckGc, DeleteObject, FenceLayouts, PutObject
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.repair_commands import UpdateBlock
-from tests.twins.meta_group import Group, block
+from tests.fakes.meta_group import Group, block
 
 HASH = hashlib.sha256(b"staged").digest()
 

@@ -20,7 +20,7 @@ from dwd.meta.core.shard.queries import HeadObject, ListObjects
 from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.meta.usage import usage
 from dwd.meta.view import ControlView
-from tests.twins.meta_group import Group
+from tests.fakes.meta_group import Group
 
 PLAIN = {"".join(letters) for count in (1, 2, 3) for letters in product("at/z", repeat=count)}
 KEYS = sorted(PLAIN | {"ä", "t/€", "😀"})

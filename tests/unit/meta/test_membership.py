@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.ids import NodeId, ReplicaId, Stamp
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow, NodeStanding
-from dwd.meta.core.membership import Desired, Seen, Step, desired, next_step, voters_wanted
+from dwd.meta.core.membership import Desired, LeaderView, Step, desired, next_step, voters_wanted
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 
@@ -53,7 +53,7 @@ def step(
     up = [n for n in range(1, 10) if n not in set(down)]
     found: Step | None = next_step(
         Desired(voters=ids(want), learners=ids(listen)),
-        Seen(
+        LeaderView(
             leader=NodeId(1),
             configuration=configuration(voters, learners),
             caught_up=ids(caught_up),
@@ -169,9 +169,9 @@ def test_witness_is_added_as_one_and_a_voter_that_turns_witness_comes_back() -> 
     assert changes(wish, configuration([1, 2], [3])) == [("REMOVE", 3)]
 
 
-def seen(present: Configuration) -> Seen:
+def seen(present: Configuration) -> LeaderView:
     everyone = ids(range(1, 10))
-    return Seen(
+    return LeaderView(
         leader=NodeId(1), configuration=present, caught_up=(), missing=(), reachable=everyone, admissible=everyone
     )
 
@@ -208,7 +208,7 @@ def test_every_growth_ends_where_it_should() -> None:
             everyone = ids(range(1, count + 1))
             found = next_step(
                 wanted,
-                Seen(
+                LeaderView(
                     leader=NodeId(1),
                     configuration=present,
                     caught_up=everyone,
@@ -256,7 +256,7 @@ def settled(
         present = Configuration(
             members=tuple(Member(node=NodeId(n), replica=ReplicaId(n), role=role) for n, role in roles.items())
         )
-        seen = Seen(leader=leader, configuration=present, caught_up=up, missing=(), reachable=up, admissible=up)
+        seen = LeaderView(leader=leader, configuration=present, caught_up=up, missing=(), reachable=up, admissible=up)
         found = next_step(desired(nodes, present, everywhere=False, witnesses=witnesses), seen)
         if found is None:
             return roles

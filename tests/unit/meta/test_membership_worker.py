@@ -12,9 +12,9 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId, Stamp
+from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
-from dwd.meta.core.trail.commands import FOUNDED_KIND
 from dwd.meta.workers.membership import (
     REFUSED_SECONDS_MAX,
     REFUSED_SECONDS_MIN,
@@ -26,8 +26,8 @@ from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, 
 from dwd.raft.transport import Absence
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.worker import Progress
-from tests.twins.manual_clock import ManualClock
-from tests.twins.meta_group import ONE_SHARD
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.meta_group import ONE_SHARD
 
 ONE, TWO = GroupId(1), GroupId(2)
 

@@ -15,7 +15,7 @@ from dwd.meta.core.shard.aging_commands import AgedVersions
 from dwd.meta.core.shard.commands import CreateUpload
 from dwd.meta.core.shard.queries import ListObjects, ListVersions
 from dwd.meta.core.shard.upload_queries import ListUploads
-from tests.twins.meta_group import Group
+from tests.fakes.meta_group import Group
 from tests.unit.meta.test_versions_of_objects import newest, put
 
 HEADERS = b"h" * 1_000

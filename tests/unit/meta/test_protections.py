@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.classification import ALL_BUCKETS, Classification, DataClass, Hold, Retention
-from dwd.classification.core import changes
-from dwd.classification.core.changes import Selector
+from dwd.base.formats.classification import ALL_BUCKETS, Classification, DataClass, Hold, Retention
+from dwd.features.compliance.classification.core import changes
+from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.protections import regions as shared
-from dwd.meta.core.control.shared.commands import LearnCharter, ListAccounts, SumAccounts
-from tests.twins.protected_regions import Control, exchange, regions_of
+from dwd.meta.core.control.replication.commands import LearnCharter, ListAccounts, SumAccounts
+from tests.fakes.protected_regions import Control, exchange, regions_of
 
 PHI, HIPAA = DataClass.PHI, "compliance.hipaa@bucket/bkt"
 LABELLED = partial(changes.labelled, at=Selector(), data_class=PHI, lower=False)
@@ -184,7 +184,7 @@ def test_nothing_ends_while_only_one_of_the_two_accounts_has_arrived(tmp_path: P
 
 
 def test_no_page_has_a_bucket_without_what_protects_it(pair: list[Control], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dwd.meta.core.control.shared.accounts.PAGE_ACCOUNTS", 1)
+    monkeypatch.setattr("dwd.meta.core.control.replication.accounts.PAGE_ACCOUNTS", 1)
     place(pair[0], "case", ALL_BUCKETS)
     pages = [pair[0].ask(ListAccounts(after=0, revoked=False))]
     while pages[-1].more:

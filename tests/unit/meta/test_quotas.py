@@ -21,13 +21,13 @@ from dwd.meta.core.control.commands import (
     FinishDeleteBucket,
 )
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.once import Once
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ChosenPart, CompleteUpload, CopyInsideShard, CreateUpload, PutPart
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.versions import NEWEST
-from tests.twins.meta_group import Group, block
+from tests.fakes.meta_group import Group, block
 from tests.unit.meta.test_versions_of_objects import newest, put
 
 OFF, ENABLED, SUSPENDED = Versioning.OFF, Versioning.ENABLED, Versioning.SUSPENDED

@@ -20,11 +20,11 @@ from dwd.meta.core.control.remotes import REMOTES_MAX, VERSION
 from dwd.meta.core.control.rows import BoxKind, ShardRange
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
-from dwd.security.keyring import Keyring
-from dwd.security.remote_keys import seal_remote_keys
-from tests.twins.meta_group import CLUSTER, SHARD, Group
+from dwd.net.keys.keyring import Keyring
+from dwd.net.keys.remote_keys import encrypt_remote_keys
+from tests.fakes.meta_group import CLUSTER, SHARD, Group
 
-BOX = seal_remote_keys(Keyring({1: bytes(32)}, active=1), "aws", secret_key="s", session_token="")
+BOX = encrypt_remote_keys(Keyring({1: bytes(32)}, active=1), "aws", secret_key="s", session_token="")
 
 
 def remote(name: str = "aws", **changes: Any) -> SetRemote:

@@ -18,41 +18,48 @@ from dwd.base.errors import Conflict, NotFound, PermissionDenied, WrongShard
 from dwd.base.ids import BlockId, GroupId, LogIndex, RegionId, Stamp
 from dwd.base.notifications import Rule, encode_rules
 from dwd.base.versions import Versioning
-from dwd.dr.backup.holds import Hold
-from dwd.meta import codec, foreign_blocks, scanning
+from dwd.features.backup.capture.holds import Hold
+from dwd.meta import codec, foreign_blocks, range_scan
 from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.idempotency import ANSWERED, Once
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.once import ANSWERED, Once
 from dwd.meta.core.shard import cursors, queries
 from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
+from dwd.meta.core.shard.changelog.commands import (
+    HISTORY_LOST,
+    GetHolds,
+    HistoryPage,
+    ReleaseHold,
+    ScanVersions,
+    SetHold,
+)
+from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
 from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
-from dwd.meta.core.shard.history.commands import HISTORY_LOST, GetHolds, HistoryPage, ReleaseHold, ScanVersions, SetHold
 from dwd.meta.core.shard.outbox.commands import PeekQueue
 from dwd.meta.core.shard.outbox.rows import ROW_OVERHEAD_BYTES
 from dwd.meta.core.shard.ranges import LAST
+from dwd.meta.core.shard.replication.commands import ForgetBucket, ShareBucket
+from dwd.meta.core.shard.replication.queries import FeedPage
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.core.shard.scanning.queries import ObjectFact, ScanObjects
-from dwd.meta.core.shard.shared.commands import ForgetBucket, ShareBucket
-from dwd.meta.core.shard.shared.queries import FeedPage
 from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.store.mirrors import PAGES_A_STEP
 from dwd.meta.store.state_hash import LOCAL_TABLES
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.cutter import Cutter
+from dwd.objects.core.chunker import Chunker
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
+from tests.fakes.meta_group import Group, content_hash
+from tests.fakes.regions import USER
+from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.links import Wan
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage
 from tests.sim.regions.site import BLOCK_BYTES, Site
 from tests.sim.regions.world import all_regions
-from tests.twins.meta_group import Group, content_hash
-from tests.twins.regions import USER
-from tests.twins.virtual_time import SeededRng, run_mortally
 
 BUCKET, CUT = "bkt", b"bkt\0d/m"
 LEFT, RIGHT = "d/a", "d/z"
@@ -130,7 +137,7 @@ def run(tmp_path: Path) -> Callable[[Callable[[Store], Awaitable[None]]], None]:
     def told(story: Callable[[Store], Awaitable[None]]) -> None:
         with (
             patch("tests.sim.regions.site.NodeRegions"),
-            patch("dwd.objects.upload.Cutter", partial(Cutter, BLOCK_BYTES)),
+            patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
         ):
             run_mortally(live(story))
 
@@ -182,7 +189,7 @@ def test_scan_of_sql_gives_each_row_once_across_a_split_and_a_merge(run: Any, sp
         changes, found = {split_after: store.split, split_after + 2: store.merge}, []
         while query is not None:
             asked = dataclasses.replace(query, limit=1)
-            page, query = await scanning.next_page(store.meta, asked, deadline=store.site.soon())
+            page, query = await range_scan.next_page(store.meta, asked, deadline=store.site.soon())
             found += [page.columns[0].decode()] * page.rows
             if change := changes.pop(len(found), None):
                 change()
@@ -355,7 +362,7 @@ def test_page_of_a_region_s_feed_does_not_end_between_entries_of_one_position(ru
         assert len(set(store.site.rows("SELECT changed FROM entries"))) == 4
         store.merge()
         after, keys = Stamp(0), []
-        with patch("dwd.meta.core.shard.shared.read.STEP_ROWS", 3):
+        with patch("dwd.meta.core.shard.replication.read.STEP_ROWS", 3):
             while (page := (await store.ask_all(FeedPage(bucket=BUCKET, region=RegionId(2), after=after)))[0]).parcels:
                 after, keys = page.until, keys + [parcel.entry.slot.key for parcel in page.parcels]
         assert len(set(keys)) == 8
@@ -371,7 +378,7 @@ def test_bucket_that_is_half_forgotten_at_a_split_leaves_no_sums_behind(run: Any
         await store.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=store.site.soon())
         await store.put(LEFT), await store.put(LEFT + "2")
         forget = ForgetBucket(bucket=BUCKET, created=share.created)
-        with patch("dwd.meta.core.shard.shared.shares.STEP_ROWS", 1):
+        with patch("dwd.meta.core.shard.replication.bucket_setup.STEP_ROWS", 1):
             store.site.apply(GroupId(1), forget)
         store.split(b"other\0")
         reshaping.trim(store.site)

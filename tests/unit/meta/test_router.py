@@ -21,17 +21,17 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, Stamp
+from dwd.meta.core.command_versions import SINCE
 from dwd.meta.core.control.operator_commands import RevokeOperator
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.queries import HeadObject, ObjectAnswer
-from dwd.meta.core.since import SINCE
 from dwd.meta.proposer import Proposer
 from dwd.meta.router import ATTEMPT_SECONDS, LOCAL_SECONDS, SLOW_LEADER_SECONDS, Router
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
-from tests.twins.manual_clock import ManualClock
-from tests.twins.meta_group import ONE_SHARD
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.meta_group import ONE_SHARD
 
 GROUP = GroupId(1)
 CLOCK = SystemClock()

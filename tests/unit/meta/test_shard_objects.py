@@ -42,7 +42,7 @@ from dwd.meta.core.shard.queries import (
 )
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.versions import NEWEST, OLDEST
-from tests.twins.meta_group import EPOCH_MS, Group, block
+from tests.fakes.meta_group import EPOCH_MS, Group, block
 
 FAR = Stamp(1 << 62)
 

@@ -11,17 +11,17 @@ from pathlib import Path
 import apsw
 
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
-from dwd.meta.audit import Audit
-from dwd.meta.core.agreement import Evidence
+from dwd.meta.core.divergence import StateReport
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.state_check import StateChecker
 from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.scan import ScanWorker
 from dwd.raft.core.types import Role
 from dwd.runtime.worker import Progress
-from tests.twins.meta_group import SHARD
-from tests.twins.meta_nodes import CLOCK, Node, running, soon
-from tests.twins.waiting import until
+from tests.fakes.meta_group import SHARD
+from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.fakes.waiting import until
 
 
 class Auditor:
@@ -29,7 +29,7 @@ class Auditor:
 
     def __init__(self, node: Node, all_of_them: dict[NodeId, Auditor]) -> None:
         self.node = node
-        self.audit = Audit(node.host)
+        self.audit = StateChecker(node.host)
         self.rescans = 0
         self._all = all_of_them
         self.scan = ScanWorker(host=node.host, audit=self.audit)
@@ -43,10 +43,10 @@ class Auditor:
             rescan=self._rescan,
         )
 
-    async def testify(
+    async def report_state(
         self, node: NodeId, group: GroupId, replica: ReplicaId, index: LogIndex, *, seconds: float
-    ) -> Evidence:
-        return await self._all[node].audit.testify(group, replica, index)
+    ) -> StateReport:
+        return await self._all[node].audit.report_state(group, replica, index)
 
     async def quarantine(
         self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float

@@ -12,7 +12,7 @@ from dwd.base.ids import Stamp
 from dwd.meta.core.shard.commands import AckGc, CopyInsideShard, DeleteObject, PutObject, ReplaceBlock
 from dwd.meta.core.shard.queries import BucketBlocks, FindBlocks, GcPage, GetCounts, GetObject, RepairPage
 from dwd.meta.core.shard.repair_commands import UpdateBlock
-from tests.twins.meta_group import EPOCH_MS, Group, block
+from tests.fakes.meta_group import EPOCH_MS, Group, block
 
 LATE = Stamp(1 << 62)
 

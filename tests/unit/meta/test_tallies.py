@@ -11,8 +11,8 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.control.tallies import table
-from dwd.meta.core.control.tallies.commands import (
+from dwd.meta.core.control.slo_counters import table
+from dwd.meta.core.control.slo_counters.commands import (
     MINUTE,
     QUARTER,
     AddTallies,
@@ -26,7 +26,7 @@ from dwd.meta.core.control.tallies.commands import (
 )
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
-from tests.twins.meta_group import EPOCH_MS, Group
+from tests.fakes.meta_group import EPOCH_MS, Group
 
 NOW = EPOCH_MS // 1000 // QUARTER * QUARTER
 EARLIER = NOW - 40 * QUARTER

@@ -21,7 +21,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import GcPage, GetObject, GetPartBounds, GetUsage
 from dwd.meta.core.shard.upload_queries import ListParts, ListUploads
-from tests.twins.meta_group import Group, block
+from tests.fakes.meta_group import Group, block
 
 FAR = Stamp(1 << 62)
 UPLOAD = "0" * 31 + "1"

@@ -32,8 +32,8 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.upload_queries import FindCompleted
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.versions import NEWEST
-from tests.twins.meta_group import EPOCH_MS, Group, block
-from tests.twins.virtual_time import SeededRng
+from tests.fakes.meta_group import EPOCH_MS, Group, block
+from tests.fakes.virtual_time import SeededRng
 
 FAR = Stamp(1 << 62)
 KEYS = ("a/1", "a/2", "b", "c/x/1", "d")

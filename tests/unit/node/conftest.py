@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from dwd.config.load import load
-from dwd.config.settings import Settings
+from dwd.node.config.load import load
+from dwd.node.config.settings import Settings
 from dwd.node.paths import Paths, paths_of
 
 

@@ -11,8 +11,7 @@ import pytest
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
-from dwd.fleet.rpc.certificates import Held
-from dwd.jobs.kinds import JobKind, JobPlan
+from dwd.cluster.decommission.rpc.certificates import Held
 from dwd.meta.core.control import read
 from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.commands import InitialiseCluster
@@ -21,16 +20,17 @@ from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
+from dwd.meta.jobs.kinds import JobKind, JobPlan
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_authority_key
+from dwd.net.pki.trust import authority_name
 from dwd.node.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.runtime.clock import SystemClock
-from dwd.security.authority import create_authority, open_authority, seal_authority_key
-from dwd.security.keyring import Keyring
-from dwd.security.trust import authority_name
+from tests.fakes.job_cluster import JobCluster, JobNode
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.solo_job import SoloJob
+from tests.fakes.virtual_time import run_mortally
 from tests.job_harness.harness import Scenario, survive
-from tests.twins.job_cluster import JobCluster, JobNode
-from tests.twins.manual_clock import ManualClock
-from tests.twins.solo_job import SoloJob
-from tests.twins.virtual_time import run_mortally
 
 CLUSTER = ClusterId("ab" * 16)
 ADMIN = NodeId(0)
@@ -88,7 +88,7 @@ def prepare(cluster: JobCluster) -> None:
             cluster=CLUSTER,
             name="c",
             authority_certificate=FIRST.certificate,
-            sealed_authority_key=seal_authority_key(RING, FIRST),
+            sealed_authority_key=encrypt_authority_key(RING, FIRST),
             keyring_version=1,
             shards=initial_shards(1),
         ),
@@ -102,7 +102,7 @@ def prepare(cluster: JobCluster) -> None:
 def prepare_drop(cluster: JobCluster) -> None:
     prepare(cluster)
     nodes = tuple(row.node for row in topology_of(cluster).nodes)
-    sealed = seal_authority_key(RING, OTHER)
+    sealed = encrypt_authority_key(RING, OTHER)
     for command in (
         StageAuthority(name=NEW, certificate=OTHER.certificate, sealed_key=sealed),
         SwitchAuthority(name=NEW, old=OLD, nodes=nodes),
@@ -117,7 +117,7 @@ def check_rotated(cluster: JobCluster, row: JobRow) -> None:
     assert signing != OLD
     assert others == [OLD]
     assert topology.cluster is not None
-    opened = open_authority(
+    opened = decrypt_authority(
         RING,
         CLUSTER,
         certificate=topology.cluster.authority_certificate,
@@ -165,7 +165,7 @@ def standing(prepared: Callable[[JobCluster], None]) -> Topology:
 
 def prepare_staged(cluster: JobCluster) -> None:
     prepare(cluster)
-    sealed = seal_authority_key(RING, OTHER)
+    sealed = encrypt_authority_key(RING, OTHER)
     command = StageAuthority(name=NEW, certificate=OTHER.certificate, sealed_key=sealed)
     cluster.apply(ADMIN, CONTROL_GROUP, command, None)
 

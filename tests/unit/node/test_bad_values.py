@@ -8,12 +8,12 @@ import pytest
 import typer
 
 from dwctl.cmdline import tree
-from dwd.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.settings.catalogue import CATALOGUE
 from dwd.base.errors import InvalidArgument
-from dwd.config.load import load_with_faults, sections_of
-from dwd.config.settings import Settings
 from dwd.node import cli
 from dwd.node.cli import init
+from dwd.node.config.load import load_with_faults, sections_of
+from dwd.node.config.settings import Settings
 from tests.cli.bad_values import NUMBERS, TEXTS, Crashes, bad_values, stay_inside, write_files
 
 

@@ -13,15 +13,15 @@ import pytest
 from typer.testing import CliRunner
 
 from dwd.base.ids import ClusterId, NodeId
-from dwd.config.load import load
-from dwd.config.settings import Settings
+from dwd.net.pki import identity
 from dwd.node.check import faults_of
 from dwd.node.cli import app
+from dwd.node.config.load import load
+from dwd.node.config.settings import Settings
 from dwd.node.paths import Paths, claim_data, paths_of
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import listening_ports, lock_holder
-from dwd.security import identity
 from tests.unit.node.test_initialise import init
 
 

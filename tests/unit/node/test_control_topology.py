@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from dwd.base.ids import DeviceId
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeStanding
 from dwd.node.control_topology import ControlTopology
-from dwd.placement.topology import DeviceHealth, DeviceView
 from tests.unit.node.rows import device_row, node_row, topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST

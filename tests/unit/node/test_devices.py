@@ -12,13 +12,13 @@ import pytest
 
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, hex_id
-from dwd.config.sections import Device as DeviceSettings
-from dwd.devices.marker import MARKER, format_device
+from dwd.blocks.devices.marker import MARKER, format_device
 from dwd.node import devices
-from dwd.node.devices import DeviceOpener, DeviceSet, DeviceSetup, Slot, open_devices
+from dwd.node.devices import DeviceDir, DeviceOpener, DeviceSet, DeviceSetup, open_devices
 from dwd.node.paths import Paths
-from dwd.node.starts import Starts
+from dwd.node.starts import StartTokens
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.os_files import OsFiles
 
 CLUSTER = ClusterId("ab" * 16)
@@ -32,7 +32,7 @@ class Machine:
         self.mounted: set[Path] = set()
         paths.identity.mkdir(parents=True, exist_ok=True)
 
-    async def start(self, *directories: Path, fresh: bool = False) -> list[Slot]:
+    async def start(self, *directories: Path, fresh: bool = False) -> list[DeviceDir]:
         setup = DeviceSetup(
             files=self.files,
             vfs="",
@@ -44,7 +44,7 @@ class Machine:
             volume_bytes=1 << 24,
             reserve_share=0.0,
             data_is_fresh=fresh,
-            starts=Starts(self.paths, self.files, SystemRng()),
+            starts=StartTokens(self.paths, self.files, SystemRng()),
             on_failed=lambda _device, _error: None,
         )
         opener = DeviceOpener(setup, [DeviceSettings(path=path) for path in directories])
@@ -206,6 +206,6 @@ async def test_device_is_suspect_when_an_older_copy_of_its_directory_was_put_bac
     (slot,) = await machine.start(path)
     assert (slot.id, slot.suspect) == (device, "it came back as an older copy")
     assert (await machine.start(path))[0].suspect, "until the cluster knows"
-    DeviceSet([slot], Starts(machine.paths, machine.files, SystemRng())).believe(device)
+    DeviceSet([slot], StartTokens(machine.paths, machine.files, SystemRng())).believe(device)
     assert slot.suspect == ""
     assert (await machine.start(path))[0].suspect == ""

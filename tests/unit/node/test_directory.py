@@ -12,15 +12,15 @@ from unittest.mock import MagicMock
 import pytest
 
 from dwd import pb
-from dwd.addresses.core.hints import Hint, Hints
-from dwd.admin.access import METHODS, NODE_SERVICES, PREFIX
-from dwd.admin.job_access import JOBS, require_job
+from dwd.api.admin.job_access import JOBS, require_job
+from dwd.api.plugins.access import METHODS, NODE_SERVICES, PREFIX
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.blocks.rpc import wire
-from dwd.geo.leaving import DropCopiesKind
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, RemovedNodeRow, Role, Standing
+from dwd.net.discovery.core.hints import Hint, Hints
+from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.directory import Membership
 from dwd.node.jobs import job_kinds
 from dwd.node.paths import Paths, load_peers, save_peers
@@ -29,9 +29,9 @@ from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.blocks.v1 import rebuilds_pb2
 from dwd.pb.meta.v1 import meta_pb2
 from dwd.pb.raft.v1 import raft_pb2
+from dwd.regions.replication.drop_copies import DropCopiesKind
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
-from dwd.security.peers import Peer, PeerKind
 from tests.unit.node.rows import members
 
 
@@ -89,7 +89,7 @@ def test_every_method_of_every_service_is_told_who_may_call_it() -> None:
     files = wire_files()
     assert admin_pb2 in files
     found = {method for method in methods_of(*files) if not method.startswith(NODE_SERVICES)}
-    assert found == set(LISTED), "dwd.admin.access has a row for each, and no other"
+    assert found == set(LISTED), "dwd.api.plugins.access has a row for each, and no other"
 
 
 @pytest.mark.parametrize("method", LISTED)

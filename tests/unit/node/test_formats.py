@@ -17,21 +17,21 @@ from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
 from dwd.base.migrations import Scope
 from dwd.base.releases import SERIES, THIS, THIS_SERIES, Series
-from dwd.config.load import load
-from dwd.devices.volumes import index
-from dwd.meta.core.since import too_early
+from dwd.blocks.devices.volumes import index
+from dwd.features.metrics import archive
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.offline.definitions import Catalogue
+from dwd.meta.core.command_versions import too_early
 from dwd.node import formats
 from dwd.node.cli import app
+from dwd.node.config.load import load
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.node.formats import FORMATS, MIGRATIONS
 from dwd.node.paths import claim_data, paths_of
-from dwd.observability.history import archive
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
-from dwd.upgrade.offline.catalogue import OFFLINE
-from dwd.upgrade.offline.declared import Catalogue
 from tests.golden.nodes import RELEASES, unpack
-from tests.unit.upgrade.offline.samples import ENDS, NOW, dump, run
+from tests.unit.features.upgrade.offline.samples import ENDS, NOW, dump, run
 
 FIRST = SERIES[0]
 RELEASED_CHECKSUMS = {1001: "460dd366769eb2748f318f4ac5bc9943eefc742fec5c39ea40f2bb2f2ea985d9"}
@@ -84,7 +84,7 @@ def unpacked(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
 @pytest.fixture
 def golden(unpacked: tuple[Path, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Golden:
     monkeypatch.setattr(SystemClock, "unix_ms", lambda _clock: unpacked[1])
-    monkeypatch.setattr("dwd.observability.logs.configure", lambda **_: None)
+    monkeypatch.setattr("dwd.runtime.observability.logs.configure", lambda **_: None)
     monkeypatch.setattr("gc.freeze", lambda: None)
     return Golden(Path(shutil.copytree(unpacked[0], tmp_path / "node")))
 
@@ -137,11 +137,11 @@ def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golde
 @pytest.mark.parametrize(
     ("target", "value", "said"),
     [
-        ("dwd.journal.segments.FORMAT_VERSION", 0, "the log: segment 1 has format 1"),
+        ("dwd.runtime.journal.segments.FORMAT_VERSION", 0, "the log: segment 1 has format 1"),
         ("dwd.meta.store.database.SCHEMA_VERSION", 0, "group 0: the database has schema 1"),
         ("dwd.meta.codec._commands.parse", unknown_command, "group 1: a command this daemon does not know"),
-        ("dwd.devices.marker.FORMAT", 0, "d0 has format 1"),
-        ("dwd.devices.volumes.fragment.FORMAT", 0, "fragment of version 1"),
+        ("dwd.blocks.devices.marker.FORMAT", 0, "d0 has format 1"),
+        ("dwd.blocks.devices.volumes.fragment.FORMAT", 0, "fragment of version 1"),
     ],
 )
 def test_trial_names_the_fault_when_this_binary_lacks_a_format(
@@ -153,7 +153,7 @@ def test_trial_names_the_fault_when_this_binary_lacks_a_format(
 
 
 def test_examination_tells_the_series_and_goes_on_to_the_trial(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dwd.devices.marker.FORMAT", 0)
+    monkeypatch.setattr("dwd.blocks.devices.marker.FORMAT", 0)
     told = golden.dwd("examine", code=2)
     assert Series(name=told["series"], follows=told["follows"], version=told["version"]) == THIS_SERIES
     assert "d0 has format 1" in told["faults"][0]["message"]
@@ -162,7 +162,7 @@ def test_examination_tells_the_series_and_goes_on_to_the_trial(golden: Golden, m
 def test_trial_says_what_it_left_out_when_the_data_is_too_large(
     golden: Golden, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dwd.upgrade.offline.images.COPY_BYTES_MAX", 0)
+    monkeypatch.setattr("dwd.features.upgrade.offline.images.COPY_BYTES_MAX", 0)
     monkeypatch.setattr("dwd.runtime.portable._FICLONE", 0)
     assert sum("was not tried in full" in note for note in golden.dwd("trial")["notes"]) == 5
     monkeypatch.setattr("dwd.meta.store.database.SCHEMA_VERSION", 0)

@@ -14,52 +14,52 @@ from typing import Any
 
 import pytest
 
+from dwd.api.s3.core.head import parse_head
+from dwd.api.s3.core.routing import Operation
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Tier
 from dwd.base.replication import Consistency, RpoGuard
+from dwd.base.slo.meter import Count, SloMeter
+from dwd.base.slo.objectives import of_tier
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
-from dwd.connections.sockets import listening_sockets
-from dwd.devices.volumes.fragment import FragmentKey
-from dwd.dr.restore.core.wish import KIND as RESTORE
-from dwd.gateway.core.head import parse_head
-from dwd.gateway.core.routing import Operation
+from dwd.features.backup.restore.core.spec import KIND as RESTORE
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.store.meter import Meter
-from dwd.node.gateway_workers.board import Board, BoardReader
-from dwd.node.gateway_workers.calls import Called, Handlers, Line, Verb, answer_calls, log_defect
-from dwd.node.gateway_workers.inside.metadata import DaemonPeer, Onlooker
-from dwd.node.gateway_workers.inside.passing_on import PassingOn
-from dwd.node.gateway_workers.inside.triage import Triage
-from dwd.node.gateway_workers.messages import ROUND, Findings
-from dwd.node.gateway_workers.outside.desk import Desk
-from dwd.node.gateway_workers.outside.passed import PassedRequests
-from dwd.observability import metrics
-from dwd.observability.increments import Absorber, Increments, Tally
-from dwd.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.net.http.sockets import listening_sockets
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.node.gateway_workers.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.gateway_workers.change_counters import ChangeCounters, CounterReader
+from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
+from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
+from dwd.node.gateway_workers.messages import ROUND, WorkerReport
+from dwd.node.gateway_workers.worker.forwarder import Forwarder
+from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonPeer
+from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.increments import IncrementMerger, Increments, IncrementTracker
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from dwd.slo.core.meter import Count, SloMeter
-from dwd.slo.core.objectives import of_tier
-from tests.twins.gateway import Gateway, gateway
-from tests.twins.meta_group import SHARD
-from tests.twins.regions import federation
-from tests.twins.waiting import until
+from tests.fakes.gateway import Gateway, gateway
+from tests.fakes.meta_group import SHARD
+from tests.fakes.regions import federation
+from tests.fakes.waiting import until
 
 CLOCK = SystemClock()
 
 
 @asynccontextmanager
-async def line_to(handlers: Handlers) -> AsyncIterator[tuple[Line, Tasks]]:
+async def line_to(handlers: Handlers) -> AsyncIterator[tuple[IpcClient, Tasks]]:
     near, far = [await SocketCarrier.over(one) for one in socket.socketpair()]
     async with Tasks("line", log_defect) as tasks:
         _ = tasks.spawn(answer_calls(far, handlers, CLOCK, tasks), name="calls")
-        yield Line(near, CLOCK, tasks), tasks
+        yield IpcClient(near, CLOCK, tasks), tasks
 
 
 @asynccontextmanager
@@ -68,8 +68,8 @@ async def passing_all(instead: Handlers | None = None) -> AsyncIterator[Gateway]
     async with (
         gateway() as daemon,
         Tasks("passed", log_defect) as passed,
-        line_to({**PassedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
-        gateway(main_server=PassingOn(line, tasks, lambda *_: False)) as worker,
+        line_to({**ForwardedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
+        gateway(main_server=Forwarder(line, tasks, lambda *_: False)) as worker,
     ):
         assert (await daemon.call("PUT", "/bkt")).status == 200
         yield worker
@@ -103,7 +103,7 @@ async def test_body_is_asked_for_only_when_the_daemon_has_let_the_caller_in() ->
 
 
 async def test_change_that_was_passed_on_is_never_denied_by_a_503() -> None:
-    async def refuse(_: Called) -> bytes:
+    async def refuse(_: IpcCall) -> bytes:
         raise Busy("gateway.daemon_busy", "too many requests wait")
 
     async with passing_all({Verb.NEXT: refuse}) as worker:
@@ -113,7 +113,7 @@ async def test_change_that_was_passed_on_is_never_denied_by_a_503() -> None:
 
 @pytest.mark.parametrize(("verb", "error"), [(Verb.PROPOSE, OutcomeUnknown), (Verb.ANSWER, Unavailable)])
 async def test_only_a_change_is_in_doubt_when_the_line_breaks(verb: Verb, error: type[Exception]) -> None:
-    async def hang_up(_: Called) -> bytes:
+    async def hang_up(_: IpcCall) -> bytes:
         line.over.cancel()
         return await asyncio.Future[bytes]()
 
@@ -125,15 +125,15 @@ async def test_only_a_change_is_in_doubt_when_the_line_breaks(verb: Verb, error:
 async def test_read_never_joins_a_round_that_has_left(tmp_path: Path) -> None:
     rounds: list[asyncio.Future[bytes]] = []
 
-    def begin(_: Called) -> asyncio.Future[bytes]:
+    def begin(_: IpcCall) -> asyncio.Future[bytes]:
         rounds.append(asyncio.Future())
         return rounds[-1]
 
     databases = GuestDatabases(tmp_path, OsFiles())
-    with closing(Board()) as board:
-        reader = BoardReader(board.descriptor)
+    with closing(ChangeCounters()) as board:
+        reader = CounterReader(board.descriptor)
     async with line_to({Verb.READ_ROUND: begin}) as (line, tasks):
-        host = Onlooker(NodeId(1), DaemonPeer(line, reader, databases), databases, tasks)
+        host = ConsensusProxy(NodeId(1), DaemonPeer(line, reader, databases), databases, tasks)
 
         async def read() -> int:
             return await host.read_index(SHARD, deadline=CLOCK.monotonic() + 60)
@@ -148,8 +148,8 @@ async def test_read_never_joins_a_round_that_has_left(tmp_path: Path) -> None:
 
 
 def test_board_shows_each_change_once_and_everything_for_a_new_database() -> None:
-    with closing(Board()) as board:
-        reader = BoardReader(board.descriptor)
+    with closing(ChangeCounters()) as board:
+        reader = CounterReader(board.descriptor)
         board.post(frozenset({Part.USERS}), 0)
         assert (reader.look(), reader.look()) == (frozenset({Part.USERS}), None)
         board.post(frozenset(), 7)
@@ -205,7 +205,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
     meter = SloMeter()
     meter.follow(of_tier(Tier.SMB))
-    found = Findings(
+    found = WorkerReport(
         metrics=Increments(),
         reports=[report],
         leftovers=[(DeviceId(2**63 - 1), block, 3)],
@@ -220,7 +220,9 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     databases = SimpleNamespace(meter=daemon)
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
     node.meter = meter
-    Desk(node, node, node, node, node, node, await_first_check=node).take(Findings.model_validate_json(found.encode()))
+    WorkerRpcHandler(node, node, node, node, node, node, await_first_check=node).take(
+        WorkerReport.model_validate_json(found.encode())
+    )
     assert daemon.take() == traffic != {}
     assert meter.take() == found.counts
     assert node.reports.take(9) == [report]
@@ -229,14 +231,14 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
 
 def test_totals_stay_and_gauges_go_when_a_worker_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(metrics, "_instruments", {})
-    tally, told = Tally(), []
+    tally, told = IncrementTracker(), []
     metrics.gauge("level", "", callback=lambda: 5)
     for _ in range(2):
         metrics.counter("sum", "").add(2, status=200)
         metrics.histogram("time", "").record(1.5)
         told.append(tally.take())
     monkeypatch.setattr(metrics, "_instruments", {})
-    with closing(Absorber(gateway_worker=1)) as absorber:
+    with closing(IncrementMerger(gateway_worker=1)) as absorber:
         for one in told:
             absorber.absorb(one)
         assert list(metrics.gauge("level", "").readings()) == [(5, (("gateway_worker", "1"),))]

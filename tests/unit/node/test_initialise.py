@@ -9,22 +9,22 @@ from typing import Any
 import pytest
 from cryptography import x509
 
-from dwd.admin.newcomer import Newcomer
-from dwd.admin.rpc.joining import Admitted
+from dwd.api.admin.join_request import JoiningNode
+from dwd.api.admin.rpc.join_client import JoinResult
 from dwd.base.errors import AlreadyExists, Corrupt, SafetyRefused, Unavailable
 from dwd.base.ids import ClusterId, NodeId
-from dwd.config.settings import Settings
-from dwd.node import joining
+from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
+from dwd.net.keys.keyring import decrypt_keyring, encrypt_keyring
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import Authority, decrypt_authority
+from dwd.net.pki.tokens import JoinToken, decode_token, encode_token
+from dwd.node import join as joining
+from dwd.node.config.settings import Settings
 from dwd.node.initialise import Initialised, initialise, load_bootstrap
 from dwd.node.paths import Paths
 from dwd.node.removal import write_removed
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
-from dwd.security import identity as identities
-from dwd.security.access_keys import PURPOSE, open_secret
-from dwd.security.authority import Authority, open_authority
-from dwd.security.keyring import open_keyring, seal_keyring
-from dwd.security.tokens import JoinToken, decode_token, encode_token
 from tests.unit.node.conftest import write_settings
 
 CLOCK = SystemClock()
@@ -39,8 +39,8 @@ def authority_of(paths: Paths) -> Authority:
     identity = identities.load(paths.identity, clock=CLOCK)
     bootstrap = load_bootstrap(paths, identity)
     assert bootstrap is not None
-    return open_authority(
-        open_keyring(identity.sealing, bootstrap.sealed_keyring),
+    return decrypt_authority(
+        decrypt_keyring(identity.sealing, bootstrap.sealed_keyring),
         identity.cluster_id,
         certificate=bootstrap.authority_certificate,
         sealed_key=bootstrap.sealed_authority_key,
@@ -52,13 +52,13 @@ def test_init_leaves_a_node_that_can_open_all_it_must_propose(settings: Settings
     identity = identities.load(paths.identity, clock=CLOCK)
     bootstrap = load_bootstrap(paths, identity)
     assert bootstrap is not None
-    ring = open_keyring(identity.sealing, paths.keyring.read_bytes())
+    ring = decrypt_keyring(identity.sealing, paths.keyring.read_bytes())
     assert (identity.cluster_id, identity.node_id, bootstrap.access_key) == (
         made.cluster,
         made.node,
         made.access_key.id,
     )
-    secret = open_secret(ring.for_purpose(PURPOSE), bootstrap.access_key, bootstrap.sealed_secret)
+    secret = decrypt_secret(ring.for_purpose(PURPOSE), bootstrap.access_key, bootstrap.sealed_secret)
     assert secret == made.access_key.secret
     assert authority_of(paths).issue_operator("o", clock=CLOCK).cluster_id == made.cluster
 
@@ -98,25 +98,25 @@ class Cluster:
     def __init__(self, paths: Paths) -> None:
         self.authority = authority_of(paths)
         self.paths = paths
-        self.asked: list[Newcomer] = []
+        self.asked: list[JoiningNode] = []
         self.down = False
         self.other = ""
 
     def token(self) -> str:
         return encode_token(self.authority.issue_join("t1", clock=CLOCK, minutes=5), ("127.0.0.1:1",))
 
-    async def ask_to_join(self, token: JoinToken, newcomer: Newcomer) -> Admitted:
+    async def ask_to_join(self, token: JoinToken, newcomer: JoiningNode) -> JoinResult:
         assert token.cluster_id == self.authority.cluster_id
         self.asked.append(newcomer)
         if self.down:
             raise Unavailable("join.no_node_answers", "nobody")
         own = identities.load(self.paths.identity, clock=CLOCK)
-        ring = open_keyring(own.sealing, self.paths.keyring.read_bytes())
-        return Admitted(
+        ring = decrypt_keyring(own.sealing, self.paths.keyring.read_bytes())
+        return JoinResult(
             cluster=ClusterId(self.other or self.authority.cluster_id),
             certificate=self.authority.sign_node(newcomer.request, newcomer.node, clock=CLOCK, names=("127.0.0.1",)),
             authority=self.authority.certificate,
-            sealed_keyring=seal_keyring(ring, newcomer.sealing_key),
+            sealed_keyring=encrypt_keyring(ring, newcomer.sealing_key),
             nodes={NodeId(1): "127.0.0.1:7400"},
         )
 
@@ -145,8 +145,8 @@ async def test_joined_node_has_its_identity_and_the_cluster_keys(cluster: Cluste
     assert (loaded.node_id, loaded.cluster_id) == (made.node_id, cluster.authority.cluster_id)
     own = identities.load(cluster.paths.identity, clock=CLOCK)
     rings = [
-        open_keyring(own.sealing, cluster.paths.keyring.read_bytes()),
-        open_keyring(loaded.sealing, paths.keyring.read_bytes()),
+        decrypt_keyring(own.sealing, cluster.paths.keyring.read_bytes()),
+        decrypt_keyring(loaded.sealing, paths.keyring.read_bytes()),
     ]
     assert rings[0].encode() == rings[1].encode()
     assert json.loads(paths.peers.read_text()) == {"0000000000000001": "127.0.0.1:7400"}

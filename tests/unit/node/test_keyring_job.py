@@ -10,8 +10,7 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
-from dwd.jobs.kinds import JobKind
-from dwd.meta.core.control import keys, read, sealed
+from dwd.meta.core.control import keyring_version, keys, read
 from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, CreateUser, InitialiseCluster
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.key_commands import CreateNamedKey, RetireKeys
@@ -24,19 +23,20 @@ from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.core.control.rows import BoxKind
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
+from dwd.meta.jobs.kinds import JobKind
+from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret
+from dwd.net.keys.boxes import box_version
+from dwd.net.keys.data_keys import BUCKET_PURPOSE, NAMED_PURPOSE, OpenedKeys, WrappingKey, new_named_key
+from dwd.net.keys.keyring import Keyring, decrypt_keyring, encrypt_keyring
+from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
+from dwd.net.keys.remote_keys import encrypt_remote_keys
+from dwd.net.pki import authority
+from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_authority_key
+from dwd.net.pki.rewrap import RECORD_PURPOSE
 from dwd.node.keyring_job import RotateKind
 from dwd.runtime.clock import SystemClock
-from dwd.security import authority
-from dwd.security.access_keys import PURPOSE, AccessKey, open_secret, seal_secret
-from dwd.security.authority import create_authority, open_authority, seal_authority_key
-from dwd.security.boxes import box_version
-from dwd.security.data_keys import BUCKET_PURPOSE, NAMED_PURPOSE, OpenedKeys, WrappingKey, new_named_key
-from dwd.security.keyring import Keyring, open_keyring, seal_keyring
-from dwd.security.remote_keys import seal_remote_keys
-from dwd.security.rewrapping import RECORD_PURPOSE
-from dwd.security.sealing import SealingKey, sealing_key
+from tests.fakes.job_cluster import JobCluster, JobNode
 from tests.job_harness.harness import Scenario, survive
-from tests.twins.job_cluster import JobCluster, JobNode
 
 FIRST = {1: bytes(range(32))}
 CLUSTER = ClusterId("ab" * 16)
@@ -55,8 +55,8 @@ class Asked:
         return read.answer(self._cluster.machines[CONTROL_GROUP].tx, query)
 
 
-def pair(node: NodeId) -> SealingKey:
-    return sealing_key(bytes([int(node)]) * 32)
+def pair(node: NodeId) -> NodeKeyPair:
+    return key_pair_of(bytes([int(node)]) * 32)
 
 
 def ring_of(node: JobNode) -> Keyring:
@@ -68,7 +68,7 @@ def ring_of(node: JobNode) -> Keyring:
         def refresh() -> None:
             row = node.topology().node(node.id)
             assert row is not None
-            found = open_keyring(pair(node.id), row.sealed_keyring)
+            found = decrypt_keyring(pair(node.id), row.sealed_keyring)
             if found.active_version >= ring.active_version:
                 ring.adopt(found)
 
@@ -86,7 +86,7 @@ def prepare(cluster: JobCluster) -> None:
         public = pair(node).public
         tx.run(
             "UPDATE nodes SET sealing_key = ?, sealed_keyring = ? WHERE node = ?",
-            (public, seal_keyring(ring, public), node),
+            (public, encrypt_keyring(ring, public), node),
         )
     buckets = OpenedKeys(ring, purpose=BUCKET_PURPOSE)
     for command in (
@@ -95,12 +95,12 @@ def prepare(cluster: JobCluster) -> None:
             cluster=CLUSTER,
             name="c",
             authority_certificate=AUTHORITY.certificate,
-            sealed_authority_key=seal_authority_key(ring, AUTHORITY),
+            sealed_authority_key=encrypt_authority_key(ring, AUTHORITY),
             keyring_version=1,
             shards=initial_shards(1),
         ),
         CreateUser(name="u"),
-        CreateAccessKey(access_key="A", user="u", sealed_secret=seal_secret(ring, AccessKey(id="A", secret=SECRET))),
+        CreateAccessKey(access_key="A", user="u", sealed_secret=encrypt_secret(ring, AccessKey(id="A", secret=SECRET))),
         SetRecord(path="r", body=b"{}", sealed=ring.for_purpose(RECORD_PURPOSE).seal(WRAPPED, context=b"r")),
         SetRemote(
             name="aws",
@@ -111,7 +111,7 @@ def prepare(cluster: JobCluster) -> None:
             source=KeySource.STORED,
             profile="",
             access_key="A",
-            sealed_keys=seal_remote_keys(ring, "aws", secret_key=SECRET, session_token=""),
+            sealed_keys=encrypt_remote_keys(ring, "aws", secret_key=SECRET, session_token=""),
             changed_by="test",
         ),
         CreateNamedKey(name="payroll", sealed_key=new_named_key(ring, "payroll")),
@@ -125,22 +125,22 @@ def prepare(cluster: JobCluster) -> None:
 
 def check(cluster: JobCluster, _row: JobRow) -> None:
     tx = cluster.machines[CONTROL_GROUP].tx
-    present = sealed.present_version(tx)
+    present = keyring_version.present_version(tx)
     assert present == 2
     topology = read.topology(tx)
     for node in cluster.nodes:
         row = topology.node(node)
         assert row is not None
-        ring = open_keyring(pair(node), row.sealed_keyring)
+        ring = decrypt_keyring(pair(node), row.sealed_keyring)
         assert ring.versions == (2,)
         assert topology.cluster is not None
-        opened = open_authority(
+        opened = decrypt_authority(
             ring, CLUSTER, certificate=AUTHORITY.certificate, sealed_key=topology.cluster.sealed_authority_key
         )
         assert opened.key == AUTHORITY.key
         secret = read.access_key(tx, "A").key
         assert secret is not None
-        assert open_secret(ring.for_purpose(PURPOSE), "A", secret.sealed_secret) == SECRET
+        assert decrypt_secret(ring.for_purpose(PURPOSE), "A", secret.sealed_secret) == SECRET
         buckets = OpenedKeys(ring, purpose=BUCKET_PURPOSE)
         for number in range(BUCKETS):
             bucket = read.bucket(tx, f"b{number}")
@@ -164,13 +164,13 @@ def rotated(cluster: JobCluster) -> Keyring:
     from dwd.meta.core.control.key_commands import RotateKeyring  # noqa: PLC0415
     from dwd.meta.core.control.rows import SealedRing  # noqa: PLC0415
 
-    rings = tuple(SealedRing(node=node, box=seal_keyring(ring, pair(node).public)) for node in cluster.nodes)
+    rings = tuple(SealedRing(node=node, box=encrypt_keyring(ring, pair(node).public)) for node in cluster.nodes)
     cluster.apply(ADMIN, CONTROL_GROUP, RotateKeyring(version=2, rings=rings), None)
     return ring
 
 
 def run(scenario: Any) -> None:
-    from tests.twins.virtual_time import run_mortally  # noqa: PLC0415
+    from tests.fakes.virtual_time import run_mortally  # noqa: PLC0415
 
     async def go() -> None:
         cluster = JobCluster(kinds)

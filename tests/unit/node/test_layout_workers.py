@@ -9,18 +9,18 @@ import pytest
 
 from dwd.base.errors import Conflict, StorageFailed, Unavailable
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
-from dwd.devices.device_facts import DeviceState
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.placement.core.layout import decode_layout
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, RetireLayouts, StageLayout
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import LayoutRow, SettingRow, StagedLayoutRow
 from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.rows import EpochUse, ShardCounts
 from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
-from dwd.placement.core.layout import decode_layout
-from dwd.placement.settings import AUTOMATIC_LAYOUT
-from dwd.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.worker import Progress
-from tests.twins.manual_clock import ManualClock
+from tests.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST

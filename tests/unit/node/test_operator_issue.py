@@ -8,12 +8,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from dwd.admin.rpc.issuing import Admitted
+from dwd.api.admin.rpc.issue_client import OperatorGrant
 from dwd.base.ids import NodeId, hex_id
-from dwd.config.settings import Settings
-from dwd.config.values import Address
 from dwd.node import operator_issue
+from dwd.node.config.settings import Settings
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.config.values import Address
 
 
 async def test_context_has_the_present_addresses_when_the_cluster_lists_the_former_ones(
@@ -23,7 +23,7 @@ async def test_context_has_the_present_addresses_when_the_cluster_lists_the_form
     settings = settings.model_copy(update={"listen": listen})
     former = {"grpc": "127.0.0.9:1", "s3": "127.0.0.9:2", "admin": "127.0.0.9:3"}
     nodes = tuple({"id": hex_id(NodeId(number)), "name": f"n{number}", **former} for number in (1, 2))
-    admitted = Admitted(
+    admitted = OperatorGrant(
         name="ann", role="admin", expires_unix_ms=1, cluster_name="c", nodes=nodes, certificate=b"", authority=b""
     )
     monkeypatch.setattr(operator_issue, "ask_for_operator", AsyncMock(return_value=admitted))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
+from dwd.blocks.placement.core.placement import plan_layout
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.readiness import why_draining, why_no_devices, why_not_placed
-from dwd.placement.core.placement import plan_layout
-from dwd.placement.topology import DeviceHealth, DeviceView
 from tests.unit.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)

@@ -10,28 +10,28 @@ import pytest
 
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, PermissionDenied, SafetyRefused, Unauthenticated
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.config.settings import Settings
 from dwd.meta.core.control.commands import AddNode, InitialiseCluster, RemoveNode, SetNodeStanding, SetSetting
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Domain, NodeAddresses, NodeStanding
+from dwd.net.keys.keyring import Keyring, encrypt_keyring, new_keyring
+from dwd.net.keys.node_encryption import new_key_pair
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.peers import load_certificate
+from dwd.net.pki.trust import authority_name
 from dwd.node import recover_identity as module
+from dwd.node.config.settings import Settings
 from dwd.node.ownership import become_owner
 from dwd.node.paths import Paths, claim_data
 from dwd.node.recover_identity import RecoveredIdentity, recover_identity
 from dwd.node.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
-from dwd.security import identity as identities
-from dwd.security.authority import Authority, create_authority, seal_authority_key
-from dwd.security.credentials import Credential, request_certificate
-from dwd.security.identity import Identity
-from dwd.security.keyring import Keyring, new_keyring, seal_keyring
-from dwd.security.peers import load_certificate
-from dwd.security.sealing import new_sealing_key
-from dwd.security.trust import authority_name
-from tests.twins.manual_clock import ManualClock
-from tests.twins.memory_trail import MemoryTrail
-from tests.twins.meta_group import CLUSTER, Group
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.fakes.meta_group import CLUSTER, Group
 
 DAY = 86_400
 START_MS = 1_900_000_000_000
@@ -74,9 +74,9 @@ def machine(settings: Settings, paths: Paths) -> Iterator[Machine]:
     credential = Credential(
         cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=request.key
     )
-    identity = Identity(node_id=OWN, node_name="n1", credential=credential, sealing=new_sealing_key())
+    identity = Identity(node_id=OWN, node_name="n1", credential=credential, sealing=new_key_pair())
     identities.create(paths.identity, identity)
-    write_private(paths.keyring, seal_keyring(ring, identity.sealing.public))
+    write_private(paths.keyring, encrypt_keyring(ring, identity.sealing.public))
     claim_data(FILES, paths, cluster=CLUSTER, node=OWN).release()
     control = Group(paths.groups / "group-0000000000000000", CONTROL_GROUP)
     control.now_ms = START_MS
@@ -91,7 +91,7 @@ def found(control: Group, authority: Authority, ring: Keyring, identity: Identit
             cluster=CLUSTER,
             name="c",
             authority_certificate=authority.certificate,
-            sealed_authority_key=seal_authority_key(ring, authority),
+            sealed_authority_key=encrypt_authority_key(ring, authority),
             keyring_version=1,
             shards=initial_shards(1),
         )
@@ -104,7 +104,7 @@ def found(control: Group, authority: Authority, ring: Keyring, identity: Identit
                 addresses=NodeAddresses(grpc=f"127.0.0.{node}:1", s3="", admin=""),
                 domain=Domain(),
                 sealing_key=identity.sealing.public,
-                sealed_keyring=seal_keyring(ring, identity.sealing.public),
+                sealed_keyring=encrypt_keyring(ring, identity.sealing.public),
                 keyring_version=1,
             )
         )
@@ -135,7 +135,7 @@ def test_a_certificate_for_a_day_is_made_and_recorded_when_it_had_run_out(machin
 
 def test_audit_trail_is_told_of_a_recovered_certificate_and_of_no_other(machine: Machine) -> None:
     machine.clock.advance(200 * DAY)
-    done, trail = machine.recover(), MemoryTrail(machine.clock)
+    done, trail = machine.recover(), MemoryAuditLog(machine.clock)
     for identity in (machine.identity, done.identity):
         audit(FILES, machine.paths, identity.credential, trail)
     (act,) = trail.acts
@@ -153,7 +153,7 @@ def test_it_is_done_again_when_the_day_passed_before_the_quorum_was_there(machin
 
 def test_the_ring_in_control_opens_the_authority_when_the_file_is_gone_or_of_before(machine: Machine) -> None:
     machine.clock.advance(200 * DAY)
-    write_private(machine.paths.keyring, seal_keyring(new_keyring(), machine.identity.sealing.public))
+    write_private(machine.paths.keyring, encrypt_keyring(new_keyring(), machine.identity.sealing.public))
     machine.recover()
     machine.paths.keyring.unlink()
     machine.clock.advance(2 * DAY)

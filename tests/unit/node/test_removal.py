@@ -17,7 +17,7 @@ from dwd.meta.core.control.rows import RemovedNodeRow
 from dwd.node.paths import Paths
 from dwd.node.removal import SILENCE_SECONDS, RemovalWorker, refuse_removed, require_not_removed, write_removed
 from dwd.runtime.os_files import OsFiles
-from tests.twins.manual_clock import ManualClock
+from tests.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import CLUSTER, members
 
 ME = NodeId(1)

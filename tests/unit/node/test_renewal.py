@@ -12,18 +12,18 @@ from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState
+from dwd.net.keys.keyring import Keyring, new_keyring
+from dwd.net.keys.node_encryption import new_key_pair
+from dwd.net.pki import identity as identities
+from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
+from dwd.net.pki.credentials import Credential, load_private_key, request_certificate
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.trust import authority_name, bundle_of
 from dwd.node.certificate import LEAVE_SECONDS_MAX, NodeCertificate
 from dwd.node.renewal import CertificateWorker
 from dwd.raft.host.clock_guard import ClockStatus
 from dwd.runtime.worker import Progress
-from dwd.security import identity as identities
-from dwd.security.authority import Authority, create_authority, seal_authority_key
-from dwd.security.credentials import Credential, load_private_key, request_certificate
-from dwd.security.identity import Identity
-from dwd.security.keyring import Keyring, new_keyring
-from dwd.security.sealing import new_sealing_key
-from dwd.security.trust import authority_name, bundle_of
-from tests.twins.manual_clock import ManualClock
+from tests.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import CLUSTER, node_row, topology
 
 LASTING = timedelta(days=90)
@@ -80,7 +80,7 @@ class World:
         cluster = replace(
             self.topology.cluster,
             authority_certificate=signing.certificate,
-            sealed_authority_key=seal_authority_key(self.ring, signing),
+            sealed_authority_key=encrypt_authority_key(self.ring, signing),
         )
         rows = tuple(
             AuthorityRow(
@@ -108,7 +108,7 @@ def world(tmp_path: Path) -> World:
             certificate=authority.sign_node(request.request, NodeId(1), clock=clock),
             key=request.key,
         ),
-        sealing=new_sealing_key(),
+        sealing=new_key_pair(),
     )
     identities.create(tmp_path / "identity", identity)
     made = World(
@@ -191,7 +191,7 @@ async def test_failure_is_shown_without_a_secret_and_the_old_certificate_stays(w
     before = world.own.identity
     assert world.topology is not None
     assert world.topology.cluster is not None
-    spoilt = seal_authority_key(new_keyring(), world.authority)
+    spoilt = encrypt_authority_key(new_keyring(), world.authority)
     world.topology = replace(world.topology, cluster=replace(world.topology.cluster, sealed_authority_key=spoilt))
     world.clock.advance(80 * DAY)
     with pytest.raises(Corrupt):

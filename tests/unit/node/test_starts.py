@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.errors import StorageFailed
 from dwd.node.paths import Paths
-from dwd.node.starts import MARK, Starts
+from dwd.node.starts import MARK, StartTokens
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.os_files import OsFiles
 
@@ -25,7 +25,7 @@ def paths(tmp_path: Path) -> Paths:
 
 def start(paths: Paths) -> bool:
     """One start of a node: whether it took its data for old."""
-    starts = Starts(paths, OsFiles(), SystemRng())
+    starts = StartTokens(paths, OsFiles(), SystemRng())
     old = starts.is_old(paths.data)
     starts.renew(paths.data)
     return old
@@ -41,7 +41,7 @@ def test_directory_is_old_when_a_copy_from_before_the_last_start_was_put_back(pa
     start(paths)
     shutil.rmtree(paths.data)
     shutil.copytree(tmp_path / "copy", paths.data)
-    assert Starts(paths, OsFiles(), SystemRng()).is_old(paths.data)
+    assert StartTokens(paths, OsFiles(), SystemRng()).is_old(paths.data)
     assert start(paths)
     assert not start(paths)
 
@@ -55,7 +55,7 @@ def test_directory_is_old_when_its_mark_is_gone(paths: Paths) -> None:
 def test_directory_is_believed_when_what_was_there_is_given_up(paths: Paths) -> None:
     start(paths)
     (paths.data / MARK).unlink()
-    starts = Starts(paths, OsFiles(), SystemRng())
+    starts = StartTokens(paths, OsFiles(), SystemRng())
     starts.forget(paths.data)
     assert not starts.is_old(paths.data)
 
@@ -68,7 +68,7 @@ class FailingFiles(OsFiles):
 def test_directory_is_still_believed_when_the_start_broke_off_between_record_and_mark(paths: Paths) -> None:
     start(paths)
     with pytest.raises(StorageFailed):
-        Starts(paths, FailingFiles(), SystemRng()).renew(paths.data)
+        StartTokens(paths, FailingFiles(), SystemRng()).renew(paths.data)
     assert not start(paths)
 
 
@@ -83,5 +83,5 @@ def test_every_device_is_recorded_when_all_open_at_once(tmp_path: Path) -> None:
     for device in devices:
         device.mkdir()
     with ThreadPoolExecutor(len(devices)) as threads:
-        list(threads.map(Starts(paths, OsFiles(), SystemRng()).renew, devices))
+        list(threads.map(StartTokens(paths, OsFiles(), SystemRng()).renew, devices))
     assert json.loads(paths.starts.read_text()) == {str(one): (one / MARK).read_text().split() for one in devices}

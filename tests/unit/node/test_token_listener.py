@@ -10,16 +10,16 @@ import grpc
 import pytest
 
 from dwctl.client import channel_options, translate
-from dwd.admin.access import PREFIX
+from dwd.api.plugins.access import PREFIX
 from dwd.base.errors import Unavailable
+from dwd.base.validation.rates import Rate
 from dwd.meta.core.control.api_token_rows import ApiTokenRow, TokenRole
 from dwd.meta.core.control.rows import Standing
+from dwd.net.pki.authority import create_authority
+from dwd.net.rpc.server import RpcServer
 from dwd.node.token_listener import TokenAdmission
-from dwd.rpc.server import RpcServer
-from dwd.security.authority import create_authority
-from dwd.validation.rates import Rate
-from tests.twins.rest import MemoryTokens
-from tests.unit.rpc.conftest import CLUSTER, Handlers, SkewedClock, World
+from tests.fakes.rest import MemoryTokens
+from tests.unit.net.rpc.conftest import CLUSTER, Handlers, SkewedClock, World
 
 BURST = 5
 SECONDS = 60

@@ -7,17 +7,17 @@ from dataclasses import replace
 
 import pytest
 
-from dwd.access.actions import Action
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.core.shard.queries import GetObject
+from dwd.objects.access.actions import Action
 from dwd.objects.core.packing import SEALED, ZSTD
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.values import SOURCE_ETAG, ChecksumKind, Claim, CompletedPart, CopySource, ObjectHeaders
 from tests.contract.objects_contract import Given
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import ObjectNode
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 CLUSTER = Encryption(mode=EncryptionMode.CLUSTER)

@@ -13,29 +13,29 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.admin.rpc.objects import neighbours
+from dwd.api.admin.rpc.objects import neighbours
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown
 from dwd.base.versions import NULL_VERSION, Versioning
-from dwd.healing.bundle_worker import BundleWorker
+from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.state import Shard
-from dwd.objects.bundler import Bundler
 from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.runtime.worker import Progress
-from tests.twins.dr_node import dr_node
-from tests.twins.meta_group import SHARD
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.object_node import ObjectNode
-from tests.twins.regions import federation
-from tests.twins.restoring import OWNER, Site, kinds_of
-from tests.twins.waiting import until
+from tests.fakes.dr_node import dr_node
+from tests.fakes.meta_group import SHARD
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import ObjectNode
+from tests.fakes.regions import federation
+from tests.fakes.restore_site import OWNER, Site, kinds_of
+from tests.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody
 from tests.unit.objects.test_shared_parts import COLD, SEALED, compose, compress
 from tests.unit.objects.test_versions_harm import collect
-from tests.unit.strong.test_strong_buckets import make_strong
+from tests.unit.regions.strong.test_strong_buckets import make_strong
 
 SIZE = 140_000
 
@@ -59,8 +59,8 @@ async def gathered(node: ObjectNode, *keys: str, bucket: str = "bkt", **how: Any
     """Has the puts wait, in this order, behind that of "lone". They have all ended after the context."""
     node.shelf.gate, puts = asyncio.Event(), list[Any]()
     with (
-        patch("dwd.objects.bundler.WAIT_SECONDS_MAX", 3_600),
-        patch.object(Bundler, "write", autospec=True, side_effect=Bundler.write) as write,
+        patch("dwd.objects.put_batcher.WAIT_SECONDS_MAX", 3_600),
+        patch.object(PutBatcher, "write", autospec=True, side_effect=PutBatcher.write) as write,
     ):
         for key in ("lone", *keys):
             puts.append(node.context.tasks.spawn(put(node, key, bucket, **how), name=key))
@@ -113,7 +113,7 @@ async def test_put_goes_ahead_when_the_write_before_it_hangs(node: ObjectNode) -
 
 
 async def test_pair_stays_apart_when_a_bundle_would_save_no_fragment(node: ObjectNode) -> None:
-    with patch("dwd.objects.bundler.SMALL_BLOCK_BYTES", SIZE + 1):
+    with patch("dwd.objects.put_batcher.SMALL_BLOCK_BYTES", SIZE + 1):
         await together(node, *"ab")
     assert node.shelf.writes == 3
 

@@ -21,8 +21,8 @@ from dwd.objects.core.checksums import (
     parse_wanted,
     wanted_text,
 )
+from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.crc64 import table_update
-from dwd.objects.core.cutter import Cutter
 from dwd.objects.core.headers import decode_headers, encode_headers, initiator_of
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
 from dwd.objects.values import ChecksumKind, ObjectHeaders
@@ -30,7 +30,7 @@ from dwd.objects.values import ChecksumKind, ObjectHeaders
 
 @given(st.lists(st.binary(max_size=50), max_size=20), st.integers(1, 16))
 def test_cutter_gives_whole_blocks_in_order_when_fed_any_pieces(pieces: list[bytes], block: int) -> None:
-    cutter, blocks = Cutter(block), []
+    cutter, blocks = Chunker(block), []
     for piece in pieces:
         blocks.extend(bytes(b) for b in cutter.feed(piece))
         assert cutter.held < block
@@ -42,7 +42,7 @@ def test_cutter_gives_whole_blocks_in_order_when_fed_any_pieces(pieces: list[byt
 
 def test_cutter_copies_nothing_when_a_piece_is_a_whole_block() -> None:
     piece = bytes(8)
-    (block,) = Cutter(8).feed(piece)
+    (block,) = Chunker(8).feed(piece)
     assert block is piece or (isinstance(block, memoryview) and block.obj is piece)
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.gateway.native_crc64 import native_update
+from dwd.api.s3.native_crc64 import native_update
 from dwd.objects.core import crc64
 
 CHECK = 0xAE8B14860A799888

@@ -17,19 +17,19 @@ import pytest
 
 from dwd.base.errors import NotFound, OutcomeUnknown, Unavailable
 from dwd.base.versions import Versioning
-from dwd.lifecycle import looking
-from dwd.lifecycle.worker import LifecycleWorker
 from dwd.meta.core.shard import uploads
 from dwd.objects import upload
-from dwd.objects.core.cutter import Cutter
+from dwd.objects.core.chunker import Chunker
 from dwd.objects.core.lifecycle_rules import Rule, When
 from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.lifecycle import scanner
+from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import ObjectNode
-from tests.unit.lifecycle.test_lifecycle_worker import LaterClock, finish, put, rule
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
+from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock, finish, put, rule
 from tests.unit.objects.test_moved import rows
 from tests.unit.objects.test_versions_harm import Gateway, Harm, collect
 
@@ -133,10 +133,10 @@ async def test_nothing_is_lost_resurrected_or_leaked_when_a_node_dies_at_any_ste
     steps: int,
     after: State,
 ) -> None:
-    monkeypatch.setattr(upload, "Cutter", partial(Cutter, BLOCK))
+    monkeypatch.setattr(upload, "Chunker", partial(Chunker, BLOCK))
     monkeypatch.setattr(upload, "STAGE_EVERY_BLOCKS", 2)
     monkeypatch.setattr(uploads, "PART_BYTES_MIN", 1)
-    monkeypatch.setattr(looking, "PAGE", 1)
+    monkeypatch.setattr(scanner, "PAGE", 1)
     await node.service.set_versioning(ADMIN, "bkt", Versioning.ENABLED, deadline=soon())
     for at in count():
         for data in (OLDER, OLD):

@@ -13,9 +13,9 @@ from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.meta.core.shard.upload_queries import UploadsAnswer
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.values import ListRequest, ObjectHeaders, VersionRequest
-from tests.twins.loop_watch import in_short_turns
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import ObjectNode
+from tests.fakes.loop_watch import in_short_turns
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 ROWS = 1_000

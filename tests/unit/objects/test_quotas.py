@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
-from dwd.admin.rpc.lifecycle import LifecycleServicer
+from dwd.api.admin.rpc.lifecycle import LifecycleServicer
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import GroupId
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects import quotas
 from dwd.objects.quotas import LOOK_SECONDS, Quotas
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
-from tests.twins.gateway import Gateway, gateway
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.object_node import ObjectNode, object_node
-from tests.twins.waiting import PATIENCE_SECONDS
+from tests.fakes.gateway import Gateway, gateway
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import ObjectNode, object_node
+from tests.fakes.waiting import PATIENCE_SECONDS
 
 
 class Door:

@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.objects.core.ranges import RangeRequest
-from dwd.objects.rooms import HELD_BYTES_MAX, NARROW_BYTES
+from dwd.objects.memory_budgets import HELD_BYTES_MAX, NARROW_BYTES
 from dwd.objects.values import ObjectHeaders
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import ObjectNode
+from tests.fakes.waiting import PATIENCE_SECONDS, until
 from tests.sampling import examples
-from tests.twins.meta_nodes import CLOCK, soon
-from tests.twins.object_node import ObjectNode
-from tests.twins.waiting import PATIENCE_SECONDS, until
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 BLOCKS = 4
@@ -165,12 +165,12 @@ async def test_reading_goes_on_when_the_deadline_of_opening_has_passed(
 
 @pytest.fixture
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dwd.objects.rooms.PATIENCE_SECONDS", 0.001)
+    monkeypatch.setattr("dwd.objects.memory_budgets.WAIT_SECONDS_MAX", 0.001)
 
 
 @pytest.mark.usefixtures("impatient")
 async def test_only_narrow_spans_are_fetched_when_there_is_no_room_for_more(node: ObjectNode, stored: bytes) -> None:
-    budget = node.context.rooms.held.budget
+    budget = node.context.budgets.held.budget
     async with budget.holding(HELD_BYTES_MAX, deadline=soon()):
         reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
         chunks = reader.chunks()
@@ -178,12 +178,12 @@ async def test_only_narrow_spans_are_fetched_when_there_is_no_room_for_more(node
         assert len(node.shelf.reads) == 1
         assert b"".join([bytes(piece) async for piece in chunks]) == stored[NARROW_BYTES:]
         assert {length for _, _, length in node.shelf.reads[:-1]} == {NARROW_BYTES}
-    assert (budget.used, node.context.rooms.reading.used) == (0, 0)
+    assert (budget.used, node.context.budgets.reading.used) == (0, 0)
 
 
 @pytest.mark.usefixtures("impatient")
 async def test_room_is_given_back_when_clients_stall_and_leave(node: ObjectNode, stored: bytes) -> None:
-    held, stalled = node.context.rooms.held, []
+    held, stalled = node.context.budgets.held, []
     for number in range(200):
         reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
         chunks = reader.chunks()
@@ -198,7 +198,7 @@ async def test_room_is_given_back_when_clients_stall_and_leave(node: ObjectNode,
 
 
 async def test_downloads_have_equal_shares_when_there_are_many(node: ObjectNode, stored: bytes) -> None:
-    room, share = node.context.rooms.held, HELD_BYTES_MAX // 64
+    room, share = node.context.budgets.held, HELD_BYTES_MAX // 64
     async with contextlib.AsyncExitStack() as stack:
         for _ in range(64):
             stack.enter_context(room)
@@ -216,7 +216,7 @@ async def test_lone_span_has_no_task_and_lends_its_rooms_when_it_is_late(
     node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dwd.objects.read.LEND_SECONDS", 0.01)
-    budgets = (node.context.rooms.held.budget, node.context.rooms.reading)
+    budgets = (node.context.budgets.held.budget, node.context.budgets.reading)
     reader = await node.service.open(ADMIN, "bkt", "k", wanted=RangeRequest(suffix=BLOCK_BYTES), deadline=soon())
     node.shelf.read_gate = asyncio.Event()
     async with contextlib.aclosing(reader.spans()) as spans, asyncio.TaskGroup() as group:

@@ -13,17 +13,17 @@ import pytest
 from dwd.base.ids import NodeId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
-from dwd.healing.reencode import Reencoder
-from dwd.healing.repair import Outcome, Repairer
+from dwd.blocks.healing.reencode import Reencoder
+from dwd.blocks.healing.repair import Outcome, Repairer
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
-from tests.twins.memory_blocks import MemoryCluster, NodeTopology
-from tests.twins.memory_rebuilds import MemoryRebuilds
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import ObjectNode
+from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.fakes.memory_rebuilds import MemoryRebuilds
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 HERE = NodeId(1)

@@ -16,14 +16,14 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DropStaged, PutObject, PutPart, StageBlocks
 from dwd.meta.core.shard.queries import GetCounts
-from dwd.objects.rooms import WRITING_BYTES_MAX
+from dwd.objects.memory_budgets import WRITING_BYTES_MAX
 from dwd.objects.upload import STAGE_EVERY_BLOCKS, WRITES_AHEAD
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
-from tests.twins.meta_group import SHARD
-from tests.twins.meta_nodes import soon
-from tests.twins.object_node import INLINE_BYTES_MAX, ObjectNode
-from tests.twins.waiting import until
+from tests.fakes.meta_group import SHARD
+from tests.fakes.meta_nodes import soon
+from tests.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
+from tests.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 
@@ -227,7 +227,7 @@ class Sized(Pieces):
 
 async def test_upload_waits_when_the_node_writes_as_many_blocks_as_it_may(node: ObjectNode) -> None:
     async with asyncio.timeout(20), asyncio.TaskGroup() as group:
-        taken = await node.context.rooms.writing.take(WRITING_BYTES_MAX, deadline=soon())
+        taken = await node.context.budgets.writing.take(WRITING_BYTES_MAX, deadline=soon())
         body = Pieces(3)
         putting = group.create_task(put(node, body))
         await until(lambda: body.taken == 1)
@@ -244,7 +244,7 @@ async def test_every_place_is_given_back_when_uploads_end_and_fail(node: ObjectN
     for _ in range(8):
         with contextlib.suppress(InvalidArgument):
             await put(node, body)
-    assert node.context.rooms.writing.used == 0
+    assert node.context.budgets.writing.used == 0
 
 
 async def test_written_block_is_let_go_when_the_next_one_is_waited_for(node: ObjectNode) -> None:

@@ -8,11 +8,11 @@ import pytest
 
 from dwd.base.errors import Busy
 from dwd.base.units import MIB
-from dwd.objects.rooms import Rooms
+from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
-from tests.twins.manual_clock import ManualClock
-from tests.twins.waiting import until
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.waiting import until
 
 
 class Holder:
@@ -150,7 +150,7 @@ async def test_only_overdue_leases_are_lent_when_they_share_a_timer() -> None:
 @pytest.mark.parametrize("blocks", ["reading", "writing"])
 async def test_limit_falls_while_waiters_run_late_and_rises_when_they_do_not(blocks: str) -> None:
     clock = ManualClock()
-    budget = getattr(Rooms(clock), blocks)
+    budget = getattr(MemoryBudgets(clock), blocks)
 
     async def wait_once(late_seconds: float) -> int:
         lease = await budget.take(32 * MIB, deadline=budget.soon(600))

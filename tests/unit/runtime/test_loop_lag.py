@@ -8,9 +8,9 @@ import contextlib
 import pytest
 from structlog.testing import capture_logs
 
-from dwd.observability import metrics
 from dwd.runtime.loop_lag import LoopLag
-from tests.twins.virtual_time import VirtualClock, VirtualLoop, run_virtually
+from dwd.runtime.observability import metrics
+from tests.fakes.virtual_time import VirtualClock, VirtualLoop, run_virtually
 
 
 def measured(block_seconds: float, calm_seconds: float = 0.3) -> tuple[float, float, list[object]]:

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import Busy, Unavailable
 from dwd.runtime.tasks import Tasks
-from tests.twins.virtual_time import run_virtually
+from tests.fakes.virtual_time import run_virtually
 
 
 class Reports:

@@ -11,17 +11,17 @@ import pytest
 from dwctl.dev.processes import daemon
 from dwd.base.errors import InvalidArgument, NoSpace
 from dwd.base.ids import NodeId, hex_id
-from dwd.config.load import load
-from dwd.config.settings import Settings
+from dwd.node.config.load import load
+from dwd.node.config.settings import Settings
 from dwd.node.initialise import initialise
 from dwd.node.ports import Disk
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.testing.faults import Faults, Rules, load_rules
 from dwd.testing.files import MemoryFiles
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.waiting import until
 from tests.testing_daemon import faulty_daemon
-from tests.twins.manual_clock import ManualClock
-from tests.twins.waiting import until
 
 ONE, TWO = NodeId(1), NodeId(2)
 

@@ -95,11 +95,11 @@ def test_circle_is_found_when_modules_import_each_other(tmp_path: Path, back: st
     assert "imports in a circle: dwd.base." in found
 
 
-def test_twin_for_tests_is_alive_when_tests_import_it(tmp_path: Path) -> None:
-    twin = {"dwd/testing/files.py": DOC}
-    assert breaches(tmp_path, USED | twin) == ["dwd/testing/files.py:1: nothing imports it"]
+def test_fake_for_tests_is_alive_when_tests_import_it(tmp_path: Path) -> None:
+    fake = {"dwd/testing/files.py": DOC}
+    assert breaches(tmp_path, USED | fake) == ["dwd/testing/files.py:1: nothing imports it"]
     test = {"tests/test_twin.py": "from dwd.testing.files import MemoryFiles\n"}
-    assert breaches(tmp_path, USED | twin | test) == []
+    assert breaches(tmp_path, USED | fake | test) == []
 
 
 @pytest.mark.parametrize(

@@ -24,8 +24,8 @@ from dwd.meta.core.control import (
 from dwd.meta.core.control.api_token_commands import ApiTokenCommand
 from dwd.meta.core.control.authority_commands import AuthorityCommand
 from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.events import event_writer
 from dwd.meta.core.control.events import implied as events
-from dwd.meta.core.control.events import recording
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_commands import JobCommand
 from dwd.meta.core.control.key_commands import KeyCommand
@@ -35,15 +35,15 @@ from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.replication import apply as shared
+from dwd.meta.core.control.replication import local_changes
+from dwd.meta.core.control.replication.commands import FederationCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
-from dwd.meta.core.control.shared import apply as shared
-from dwd.meta.core.control.shared import tracking
-from dwd.meta.core.control.shared.commands import FederationCommand
+from dwd.meta.core.control.slo_counters import table as tallies
+from dwd.meta.core.control.slo_counters.commands import AddTallies
 from dwd.meta.core.control.state import Control
-from dwd.meta.core.control.tallies import table as tallies
-from dwd.meta.core.control.tallies.commands import AddTallies
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
@@ -63,16 +63,16 @@ _NodeCommand = (
 def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fence | None = None) -> Receipt:
     """Raises the DwError the command earned, before its first write. `fence` names the job that sent it."""
     if isinstance(command, RecordEvent):
-        return recording.record_event(control, command, at, fence)
+        return event_writer.record_event(control, command, at, fence)
     if isinstance(command, FederationCommand):
         return shared.apply(control, command, at)
-    implied, protected = tracking.implied_by(control, command), protections.touched_by(control.tx, command)
+    implied, protected = local_changes.implied_by(control, command), protections.touched_by(control.tx, command)
     happening, before = events.implied_by(control.tx, command, at), control.tx.changes()
     receipt = _apply_here(control, command, at)
     if control.tx.changes() != before:
-        _ = recording.write(control, happening, at, fence)
+        _ = event_writer.write(control, happening, at, fence)
     for done in (*implied, command):
-        tracking.track(control, done, at)
+        local_changes.track(control, done, at)
     for one in protected:
         protections.complete(control, one, at)
     return receipt

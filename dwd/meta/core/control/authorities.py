@@ -17,14 +17,14 @@ from dwd.meta.core.control.authority_commands import (
     StageAuthority,
     SwitchAuthority,
 )
+from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState
-from dwd.meta.core.control.sealed import require_present
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table
 
 BESIDE_MAX = 6
-"""Beside the one that signs; `dwd.security.trust` takes two more."""
+"""Beside the one that signs; `dwd.net.pki.trust` takes two more."""
 _NAME = re.compile(r"[0-9a-f]{16}")
 
 

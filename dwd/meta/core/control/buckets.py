@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.settings.keys import Scope
 from dwd.meta.core.control import documents, quotas
 from dwd.meta.core.control.commands import (
     BeginDeleteBucket,
@@ -12,14 +13,13 @@ from dwd.meta.core.control.commands import (
     SetBucketAtRest,
     SetBucketPolicy,
 )
+from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import AtRest, BucketState, Encryption
-from dwd.meta.core.control.sealed import require_present
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
-from dwd.settings.keys import Scope
 
 BUCKETS_MAX = 100_000
 COMPRESSION_LEVEL_MAX = 19

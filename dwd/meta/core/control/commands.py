@@ -19,6 +19,7 @@ from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.replication.commands import FederationCommand
 from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.rows import (
     PLAIN,
@@ -32,8 +33,7 @@ from dwd.meta.core.control.rows import (
     Standing,
 )
 from dwd.meta.core.control.settings.commands import ChangeSettings
-from dwd.meta.core.control.shared.commands import FederationCommand
-from dwd.meta.core.control.tallies.commands import AddTallies
+from dwd.meta.core.control.slo_counters.commands import AddTallies
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

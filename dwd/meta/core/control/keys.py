@@ -22,14 +22,14 @@ from dwd.meta.core.control.key_commands import (
     RotateKeyring,
     SetNamedKeyState,
 )
+from dwd.meta.core.control.keyring_version import present_version, require_present
 from dwd.meta.core.control.queries import BoxesAnswer, ListBoxes
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, SealedBox, SealedRing, Standing
-from dwd.meta.core.control.sealed import present_version, require_present
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader
-from dwd.security.boxes import OVERHEAD_BYTES, box_version
+from dwd.net.keys.boxes import OVERHEAD_BYTES, box_version
 
 NAMED_KEYS_MAX = 1_000
 BOXES_PAGE_MAX = 1_000

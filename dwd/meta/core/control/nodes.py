@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.ids import ID_BITS, DeviceId, NodeId, hex_id
+from dwd.base.settings.keys import Scope
 from dwd.meta.core.control.commands import (
     AddDevice,
     AddNode,
@@ -16,14 +17,13 @@ from dwd.meta.core.control.commands import (
     SetNodeStanding,
     UpdateNode,
 )
+from dwd.meta.core.control.keyring_version import require_keyring
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
-from dwd.meta.core.control.sealed import require_keyring
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import OLDEST
-from dwd.settings.keys import Scope
 
 NODES_MAX = 1_000
 DEVICES_PER_NODE_MAX = 256

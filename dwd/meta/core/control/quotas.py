@@ -10,8 +10,8 @@ from __future__ import annotations
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
-from dwd.meta.core.control.shared import accounts
-from dwd.meta.core.control.shared.commands import Account, AccountKind
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version

@@ -24,6 +24,8 @@ from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords
+from dwd.meta.core.control.replication import apply as shared
+from dwd.meta.core.control.replication.commands import FederationQuery
 from dwd.meta.core.control.rows import (
     AccessKeyRow,
     AtRest,
@@ -48,10 +50,8 @@ from dwd.meta.core.control.rows import (
 )
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import GetSettingsHistory
-from dwd.meta.core.control.shared import apply as shared
-from dwd.meta.core.control.shared.commands import FederationQuery
-from dwd.meta.core.control.tallies import read as tallies
-from dwd.meta.core.control.tallies.commands import ListTallies, SumTallies
+from dwd.meta.core.control.slo_counters import read as tallies
+from dwd.meta.core.control.slo_counters.commands import ListTallies, SumTallies
 from dwd.meta.core.query import Query
 from dwd.meta.core.tx import Reader, Row
 

@@ -81,7 +81,7 @@ class Standing(IntEnum):
 
 
 class Role(IntEnum):
-    """What an operator may do; which methods that is stands in `dwd.admin.access`."""
+    """What an operator may do; which methods that is stands in `dwd.api.plugins.access`."""
 
     AUDITOR = 0
     """Reads everything but what objects hold, and changes nothing."""
@@ -188,7 +188,7 @@ class BucketRow:
     created: Stamp
     at_rest: AtRest = PLAIN
     sealed_key: bytes = field(default=b"", repr=False)
-    """The bucket's key, sealed with the cluster keyring (dwd.security.data_keys)."""
+    """The bucket's key, sealed with the cluster keyring (dwd.net.keys.data_keys)."""
     tier: Tier = Tier.CLUSTER
     criticality: Criticality = Criticality.NORMAL
     allow_fallback: bool = False
@@ -231,7 +231,7 @@ class NamedKeyRow:
     standing: Standing
     created: Stamp
     sealed_key: bytes = field(repr=False)
-    """Sealed with the cluster keyring (dwd.security.data_keys)."""
+    """Sealed with the cluster keyring (dwd.net.keys.data_keys)."""
 
 
 class BoxKind(IntEnum):
@@ -328,7 +328,7 @@ class AuthorityRow:
     """An authority that is trusted beside the one that signs (which stands in the row of the cluster)."""
 
     name: str
-    """The name that `dwd.security.trust` gives it."""
+    """The name that `dwd.net.pki.trust` gives it."""
     certificate: bytes
     """PEM; public."""
     sealed_key: bytes = field(repr=False)

@@ -15,9 +15,9 @@ from dwd.meta.core.control.commands import (
     SetUserState,
     UseJoinToken,
 )
+from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import Standing
-from dwd.meta.core.control.sealed import require_present
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.meta.core.migrations import commands, ledger
+from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
 from dwd.meta.core.shard.outbox import schema as outbox
 
@@ -12,7 +12,7 @@ MIGRATIONS = (
         name="ledger-of-migrations",
         version=commands.VERSION,
         scopes=GROUP_SCOPES,
-        forward=(ledger.TABLE,),
+        forward=(applied_table.TABLE,),
         holds="NOT EXISTS (SELECT 1 FROM migrations)",
         backward=("DROP TABLE migrations",),
     ),

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dwd.base.errors import DwError
+from dwd.meta.core.migrations.backfill import due
 from dwd.meta.core.migrations.commands import FAILED, Ledger, LowerVersion, MigrateRows, MigrationCommand, SetVersion
 from dwd.meta.core.migrations.steps import require_unchanged
-from dwd.meta.core.migrations.walking import due
 from dwd.meta.core.versions import Versions
 
 

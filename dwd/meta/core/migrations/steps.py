@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dwd.base.errors import Conflict
 from dwd.base.ids import stamp_ms
 from dwd.base.migrations import checksum_changed
-from dwd.meta.core.migrations import commands, ledger, walking
+from dwd.meta.core.migrations import applied_table, backfill, commands
 from dwd.meta.core.migrations.commands import LedgerRow, MigrationStage
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.tx import At, Reader, StatementFailed, Tx, has_table
@@ -21,13 +21,13 @@ BY_CHARACTERS_MAX = 256
 
 def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at: At) -> None:
     """`migrations` are all that the binary knows. Raises Conflict UNFINISHED, FAILED, UNVERIFIED."""
-    if waiting := walking.due(migrations, ledger.rows(tx), backward=False):
-        raise walking.unfinished(waiting[0])
+    if waiting := backfill.due(migrations, applied_table.rows(tx), backward=False):
+        raise backfill.unfinished(waiting[0])
     follows_a_walk = False  # which may yet fill a table that is empty now
     with tx.tentatively():
         for migration in _of(tx, migrations, version):
             _forward(tx, migration)
-            walks = migration.walk is not None and (follows_a_walk or ledger.has_rows(tx, migration.walk.table))
+            walks = migration.walk is not None and (follows_a_walk or applied_table.has_rows(tx, migration.walk.table))
             follows_a_walk |= walks
             row = LedgerRow(
                 number=migration.number,
@@ -37,7 +37,7 @@ def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at
                 started_unix_ms=stamp_ms(at.stamp),
                 stage=MigrationStage.WALKING if walks else MigrationStage.DONE,
             )
-            ledger.keep(tx, row)
+            applied_table.keep(tx, row)
         tx.run("UPDATE position SET version = ?", (version,))
 
 
@@ -46,8 +46,8 @@ def descend(tx: Tx, migrations: Sequence[Migration], version: int) -> None:
     applied = _of(tx, migrations, version)
     if final := next((one for one in applied if one.irreversible), None):
         raise Conflict(commands.IRREVERSIBLE, f"{final.description} cannot be taken back")
-    if waiting := walking.due(applied, ledger.rows(tx), backward=True):
-        raise walking.unfinished(waiting[0])
+    if waiting := backfill.due(applied, applied_table.rows(tx), backward=True):
+        raise backfill.unfinished(waiting[0])
     with tx.tentatively():
         for migration in reversed(applied):
             _backward(tx, migration)
@@ -63,7 +63,7 @@ def require_unchanged(migrations: Sequence[Migration], rows: Sequence[LedgerRow]
 
 
 def _of(reader: Reader, migrations: Sequence[Migration], version: int) -> list[Migration]:
-    scope = ledger.scope_of(reader)
+    scope = applied_table.scope_of(reader)
     return [one for one in migrations if one.version == version and scope in one.scopes]
 
 

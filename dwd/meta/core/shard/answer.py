@@ -8,6 +8,8 @@ from dwd.base.errors import VersionRefused
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import (
     aging_commands,
+    archive,
+    archive_commands,
     class_commands,
     completed,
     cursors,
@@ -20,18 +22,18 @@ from dwd.meta.core.shard import (
     read_objects,
     read_uploads,
     read_versions,
-    restore_commands,
-    restores,
     upload_queries,
 )
 from dwd.meta.core.shard.bundles import read as read_bundles
 from dwd.meta.core.shard.bundles.commands import FindBundle, FindNames, NextDueBundle
-from dwd.meta.core.shard.history import read as read_history
-from dwd.meta.core.shard.history.commands import HistoryPage, HistoryQuery, ScanVersions
+from dwd.meta.core.shard.changelog import read as read_history
+from dwd.meta.core.shard.changelog.commands import HistoryPage, HistoryQuery, ScanVersions
+from dwd.meta.core.shard.column_scan import read as read_scanning
+from dwd.meta.core.shard.column_scan.queries import ScanObjects
 from dwd.meta.core.shard.outbox import read as read_outbox
 from dwd.meta.core.shard.outbox.commands import OutboxQuery
-from dwd.meta.core.shard.placing import read as read_placing
-from dwd.meta.core.shard.placing.commands import InspectVersions
+from dwd.meta.core.shard.replication import read as read_shared
+from dwd.meta.core.shard.replication.queries import SharedQuery
 from dwd.meta.core.shard.resharding import read as read_resharding
 from dwd.meta.core.shard.resharding.commands import (
     FindClaimed,
@@ -40,10 +42,8 @@ from dwd.meta.core.shard.resharding.commands import (
     ListUnusedNames,
     ReshardingQuery,
 )
-from dwd.meta.core.shard.scanning import read as read_scanning
-from dwd.meta.core.shard.scanning.queries import ScanObjects
-from dwd.meta.core.shard.shared import read as read_shared
-from dwd.meta.core.shard.shared.queries import SharedQuery
+from dwd.meta.core.shard.restore import read as read_placing
+from dwd.meta.core.shard.restore.commands import InspectVersions
 from dwd.meta.core.shard.strong import read as read_strong
 from dwd.meta.core.shard.strong.commands import (
     CountUnusedVotes,
@@ -74,7 +74,7 @@ LONG = (
     queries.ChangesPage,
     aging_commands.AgedVersions,
     class_commands.DueBlocks,
-    restore_commands.GetSchemeUse,
+    archive_commands.GetSchemeUse,
     *get_args(SharedQuery),
     *get_args(OutboxQuery),
     ScanVersions,
@@ -120,8 +120,8 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return read_aging.aged_versions(reader, query)
         case class_commands.DueBlocks():
             return read_blocks.due_blocks(reader, query)
-        case restore_commands.DueRestores() | restore_commands.GetSchemeUse():
-            return restores.answer(reader, query)
+        case archive_commands.DueRestores() | archive_commands.GetSchemeUse():
+            return archive.answer(reader, query)
         case aging_commands.GetCursor():
             return cursors.cursor(reader, query)
         case upload_queries.FindCompleted():

@@ -7,32 +7,33 @@ from typing import assert_never
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import (
     abandoned,
+    archive,
     blocks,
+    bucket_deletion,
     commands,
     cursors,
     drain,
     expire,
     fences,
-    gates,
     lists,
     moves,
     put,
-    restores,
     uploads,
     version_changes,
 )
 from dwd.meta.core.shard.aging_commands import ExpireVersions, SetCursor
+from dwd.meta.core.shard.archive_commands import RestoreVersion
 from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.bundles.apply import move_members
 from dwd.meta.core.shard.bundles.commands import MoveMembers
+from dwd.meta.core.shard.changelog import holds
+from dwd.meta.core.shard.changelog.commands import HistoryCommand, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
 from dwd.meta.core.shard.extent_commands import SharePart
-from dwd.meta.core.shard.history import holds
-from dwd.meta.core.shard.history.commands import HistoryCommand, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.core.shard.outbox.commands import OutboxCommand, RemoveEvents, SetSubscription
-from dwd.meta.core.shard.placing import apply as placing
-from dwd.meta.core.shard.placing.commands import CloseVigil, OpenVigil, PlaceVersions, PlacingCommand, StageSaved
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.replication import apply as shared
+from dwd.meta.core.shard.replication.commands import SharedCommand
 from dwd.meta.core.shard.resharding import apply as resharding
 from dwd.meta.core.shard.resharding.commands import (
     CallOff,
@@ -42,9 +43,8 @@ from dwd.meta.core.shard.resharding.commands import (
     ReshardingCommand,
     TrimShard,
 )
-from dwd.meta.core.shard.restore_commands import RestoreVersion
-from dwd.meta.core.shard.shared import apply as shared
-from dwd.meta.core.shard.shared.commands import SharedCommand
+from dwd.meta.core.shard.restore import apply as placing
+from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil, PlaceVersions, PlacingCommand, StageSaved
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong import apply as strong
 from dwd.meta.core.shard.strong.commands import (
@@ -109,7 +109,7 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case MoveVersions() | SettleBlocks():
             return moves.apply(shard, command, at)
         case RestoreVersion():
-            return restores.restore_version(shard, command, at)
+            return archive.restore_version(shard, command, at)
         case MoveMembers():
             return move_members(shard, command, at)
         case SetCursor():
@@ -169,8 +169,8 @@ def _keep_house(
         case commands.TrimTombstones():
             return abandoned.trim_tombstones(shard, command, at)
         case commands.SealBucket():
-            return gates.seal_bucket(shard, command, at)
+            return bucket_deletion.seal_bucket(shard, command, at)
         case commands.UnsealBucket():
-            return gates.unseal_bucket(shard, command, at)
+            return bucket_deletion.unseal_bucket(shard, command, at)
         case _:
             assert_never(command)

@@ -12,18 +12,18 @@ from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
 from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.archive_commands import RestoreVersion
 from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.bundles.commands import MoveMembers
+from dwd.meta.core.shard.changelog.commands import HistoryCommand
 from dwd.meta.core.shard.class_commands import ClassCommand
 from dwd.meta.core.shard.extent_commands import SharePart
-from dwd.meta.core.shard.history.commands import HistoryCommand
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
-from dwd.meta.core.shard.placing.commands import PlacingCommand
 from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.replication.commands import SharedCommand, SharedKeyedCommand
 from dwd.meta.core.shard.resharding.commands import ReshardingCommand
-from dwd.meta.core.shard.restore_commands import RestoreVersion
+from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.rows import Room
-from dwd.meta.core.shard.shared.commands import SharedCommand, SharedKeyedCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand, StrongKeyedCommand
 from dwd.meta.core.shard.version_commands import VersionCommand
 

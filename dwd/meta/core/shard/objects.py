@@ -12,8 +12,8 @@ from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.drain import release_manifest
 from dwd.meta.core.shard.outbox.rows import ObjectChange
+from dwd.meta.core.shard.replication import local_writes
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.shared import tracking
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row
 
@@ -181,7 +181,7 @@ def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expir
     remove_row(shard, bucket, key, at)
     shard.use(bucket, objects=-1, size=-old.size)
     release(shard, bucket, key, NULL_VERSION, old, at)
-    tracking.deleted(shard, bucket, key, NULL_VERSION, at, expired=expired)
+    local_writes.deleted(shard, bucket, key, NULL_VERSION, at, expired=expired)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
 

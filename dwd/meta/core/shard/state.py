@@ -15,14 +15,14 @@ from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.regions import region_closed
 from dwd.meta.core.shard import classes, holdings
 from dwd.meta.core.shard.bundles import schema as bundles
+from dwd.meta.core.shard.changelog.recorder import ChangelogWriter
 from dwd.meta.core.shard.commands import SALT_BYTES_MAX, SEALING_BYTES_MAX
-from dwd.meta.core.shard.history.recorder import Recorder
 from dwd.meta.core.shard.outbox.recorder import Outbox
-from dwd.meta.core.shard.placing.trackers import ChangeTrackers
+from dwd.meta.core.shard.replication import schema
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
-from dwd.meta.core.shard.shared import schema
+from dwd.meta.core.shard.restore.trackers import ChangeTrackers
 from dwd.meta.core.tx import At, Tx
 
 BUCKET_NAME_BYTES_MAX = 255
@@ -40,7 +40,7 @@ class Shard:
 
     def __init__(self, tx: Tx) -> None:
         self.tx = tx
-        self.history = Recorder(tx)
+        self.history = ChangelogWriter(tx)
         self.trackers = ChangeTrackers(tx)
         self.outbox = Outbox(tx)
         self._usage: dict[str, list[int]] = {}

@@ -14,7 +14,7 @@ from dwd.base.versions import CURRENT, LATEST, Lock, LockMode, Versioning, is_di
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions
 from dwd.meta.core.shard.batch_commands import BATCH_MAX, DeleteVersions, NamedVersion
-from dwd.meta.core.shard.shared import tracking
+from dwd.meta.core.shard.replication import local_writes
 from dwd.meta.core.shard.state import Shard, check_facts
 from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion, VersionCommand
 from dwd.meta.core.tx import At
@@ -133,7 +133,7 @@ def _require_compliance_kept(
     """Refuses to end a governance lock before the compliance that another region set at the same time."""
     if found.lock.mode is not LockMode.GOVERNANCE:
         return
-    now, end = stamp_ms(at.stamp), tracking.compliance_until(shard, bucket, key, found.name)
+    now, end = stamp_ms(at.stamp), local_writes.compliance_until(shard, bucket, key, found.name)
     if end > now and end >= until_unix_ms:
         raise PermissionDenied(
             "objects.locked",

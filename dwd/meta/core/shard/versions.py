@@ -38,7 +38,7 @@ from dwd.base.versions import (
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.outbox import edits
 from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
-from dwd.meta.core.shard.shared import noted, tracking
+from dwd.meta.core.shard.replication import local_writes, version_notes
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
 
@@ -146,9 +146,9 @@ def write(
     lock: Lock = UNLOCKED,
 ) -> int:
     """Make this the latest version, `old` being the current one; `check` passed. Returns its name."""
-    at = tracking.dotted(shard, bucket, at)
+    at = local_writes.dotted(shard, bucket, at)
     name = at.stamp if versioning is Versioning.ENABLED else NULL_VERSION
-    tracking.written(shard, bucket, key, name, at, size=new.size, etag=new.etag)
+    local_writes.written(shard, bucket, key, name, at, size=new.size, etag=new.etag)
     if shard.outbox.watches(bucket):
         version = CURRENT if versioning is Versioning.OFF else name
         shard.outbox.add(bucket, key, creation(version, new.size, new.etag, new.part_count))
@@ -168,10 +168,10 @@ def write_marker(
 ) -> int:
     """Make a delete marker the latest version, `old` being the current one. Returns its name."""
     _make_way(shard, bucket, key, old, at, versioning)
-    at, is_null = tracking.dotted(shard, bucket, at), versioning is Versioning.SUSPENDED
+    at, is_null = local_writes.dotted(shard, bucket, at), versioning is Versioning.SUSPENDED
     name = NULL_VERSION if is_null else at.stamp
     shard.history.touch(bucket, key, name)
-    tracking.written(shard, bucket, key, name, at)
+    local_writes.written(shard, bucket, key, name, at)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.MARKED, name))
     shard.tx.run(
@@ -223,7 +223,7 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
         objects.remove(shard, bucket, key, found.content, at)
         return
     _drop(shard, bucket, key, found, at)
-    tracking.deleted(shard, bucket, key, found.name, at)
+    local_writes.deleted(shard, bucket, key, found.name, at)
     if shard.outbox.watches(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, found.name))
     show_latest(shard, bucket, key, at)
@@ -257,15 +257,15 @@ def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at
     """Lock a version like this from now on, in all regions. A lock that is set again wins over a concurrent release."""
     set_lock(shard, bucket, key, found, wanted, at)
     before, after = (found.content.headers, found.lock), (found.content.headers, wanted)
-    repeated = noted.OF_LOCKS if wanted == found.lock else ()
-    tracking.edited(shard, bucket, key, found.name, at, before=before, after=after, repeated=repeated)
+    repeated = version_notes.OF_LOCKS if wanted == found.lock else ()
+    local_writes.edited(shard, bucket, key, found.name, at, before=before, after=after, repeated=repeated)
 
 
 def describe(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
     """Say this of a version from now on, in all regions."""
     set_headers(shard, bucket, key, found, headers, at)
     before, after = (found.content.headers, found.lock), (headers, found.lock)
-    tracking.edited(shard, bucket, key, found.name, at, before=before, after=after)
+    local_writes.edited(shard, bucket, key, found.name, at, before=before, after=after)
 
 
 def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:

@@ -472,7 +472,7 @@ Global___RemoveAllowanceRequest: _TypeAlias = RemoveAllowanceRequest  # noqa: Y0
 
 @_typing.final
 class ReportRequestsRequest(_message.Message):
-    """What a node has seen since its last report. The fields are those of dwd.monitor.core.tally."""
+    """What a node has seen since its last report. The fields are those of dwd.features.intrusion.core.activity."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

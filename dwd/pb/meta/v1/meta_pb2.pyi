@@ -104,7 +104,7 @@ Global___SetVersion: _TypeAlias = SetVersion  # noqa: Y015
 
 @_typing.final
 class Once(_message.Message):
-    """Of dwd.meta.core.once."""
+    """Of dwd.meta.core.idempotency."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1601,7 +1601,7 @@ class Reply(_message.Message):
     error: _builtins.bytes
     """Not carried out, or not known to be: dwd.base.wire."""
     spans: _builtins.bytes
-    """Of a traced request: dwd.observability.tracing."""
+    """Of a traced request: dwd.runtime.observability.tracing."""
     def __init__(
         self,
         *,

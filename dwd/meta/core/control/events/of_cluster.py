@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from dwd.base import subjects
+from dwd.base.settings.keys import split_key
 from dwd.meta.core import absences
 from dwd.meta.core.control import commands, reshardings
 from dwd.meta.core.control.events import of_absences, table
@@ -16,7 +17,6 @@ from dwd.meta.core.control.resharding_commands import PublishResharding
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.tx import Reader
-from dwd.settings.keys import split_key
 
 LAYOUT_CAUSES = (
     *(f"device.{what}" for what in ("added", "reweighted", "draining", "undrained", "read_only", "lost", "retired")),

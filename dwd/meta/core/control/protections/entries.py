@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 
-from dwd.base.classification import Classification, Hold, Label, Retention, encode_classification, lowers
+from dwd.base.formats.classification import Classification, Hold, Label, Retention, encode_classification, lowers
 from dwd.base.units import format_period
 
 LABEL, RETENTION, HOLD = "label:", "retention:", "hold:"

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from dwd.base.classification import ALL_BUCKETS, CLASSIFICATION, RECORDS_VERSION, Classification
-from dwd.base.compliance import Framework
+from dwd.base.formats.classification import ALL_BUCKETS, CLASSIFICATION, RECORDS_VERSION, Classification
+from dwd.base.formats.compliance import Framework
+from dwd.base.settings.frameworks import scope_of
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.protections import regions, stored
@@ -16,7 +17,6 @@ from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.control.state import Control
 from dwd.meta.core.tx import At, Reader, has_version
-from dwd.settings.frameworks import scope_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,7 +15,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from dwd.base.classification import (
+from dwd.base.crdt.clock import covers
+from dwd.base.crdt.notes import Notes
+from dwd.base.formats.classification import (
     ALL_BUCKETS,
     CLASSIFICATION,
     RECORDS_VERSION,
@@ -23,22 +25,20 @@ from dwd.base.classification import (
     Classification,
     encode_classification,
 )
-from dwd.base.compliance import Framework
+from dwd.base.formats.compliance import Framework
 from dwd.base.ids import Stamp
-from dwd.crdt.clock import covers
-from dwd.crdt.notes import Notes
+from dwd.base.settings.frameworks import ENABLED, scope_of
 from dwd.meta.core.control.documents import VERSIONING
-from dwd.meta.core.control.events import of_cluster, recording
+from dwd.meta.core.control.events import event_writer, of_cluster
 from dwd.meta.core.control.protections import stored
 from dwd.meta.core.control.protections.entries import HOLD, LABEL, RETENTION, ended, entries, united
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.accounts import DOCUMENT, DOCUMENT_ENCODING, PROTECTIONS
+from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.shared import accounts
-from dwd.meta.core.control.shared.accounts import DOCUMENT, DOCUMENT_ENCODING, PROTECTIONS
-from dwd.meta.core.control.shared.commands import Account, AccountKind
 from dwd.meta.core.control.state import Control
 from dwd.meta.core.tx import At, Reader, has_version
-from dwd.settings.frameworks import ENABLED, scope_of
 
 ITEMISED = "itemised"
 ANOTHER_REGION = "another region"
@@ -217,7 +217,7 @@ def _switch(control: Control, name: str, framework: Framework, at: At, *, on: bo
     change = ChangeSettings(
         edits=(SettingEdit(key=_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
     )
-    _ = recording.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
+    _ = event_writer.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
     _ = settings.write_version(control, change, at)
     if not on:
         stored.record_ends(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)

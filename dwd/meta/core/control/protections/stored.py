@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.base import subjects
-from dwd.base.classification import (
+from dwd.base.errors import Corrupt
+from dwd.base.formats.classification import (
     ALL_BUCKETS,
     CLASSIFICATION,
     RECORD_KIND,
@@ -21,10 +22,9 @@ from dwd.base.classification import (
     decode_classification,
     encode_classification,
 )
-from dwd.base.errors import Corrupt
 from dwd.meta.core.control import documents
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.events import recording
+from dwd.meta.core.control.events import event_writer
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.protections.entries import united
 from dwd.meta.core.control.rows import BucketState
@@ -100,7 +100,7 @@ def record_ends(control: Control, name: str, ends: Iterable[str], at: At, *, by:
     """Writes one event for each protection that has ended."""
     place, about = ("all buckets", ()) if name == ALL_BUCKETS else (f"bucket {name}", (subjects.bucket(name),))
     events = [RecordEvent(kind=ENDED, text=f"The {one} ended for {place}", about=about, by=by) for one in ends]
-    _ = recording.write(control, events, at, None)
+    _ = event_writer.write(control, events, at, None)
 
 
 def _record(reader: Reader, name: str) -> bytes:

@@ -7,9 +7,11 @@ Invariants: versions count up by one. The oldest are dropped whole, and the newe
 
 from __future__ import annotations
 
-from dwd.base.classification import RECORDS_VERSION
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.ids import Stamp, hex_id
+from dwd.base.settings.frameworks import scope_of
+from dwd.base.settings.keys import Scope, split_key
 from dwd.meta.core.control.settings.commands import (
     ChangeSettings,
     GetSettingsHistory,
@@ -19,8 +21,6 @@ from dwd.meta.core.control.settings.commands import (
 from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
-from dwd.settings.frameworks import scope_of
-from dwd.settings.keys import Scope, split_key
 
 VERSION = 15
 SETTINGS_MAX = 10_000

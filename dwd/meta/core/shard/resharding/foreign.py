@@ -5,7 +5,7 @@ and collects it. Another shard counts its own references in a *foreign name*, an
 holds one reference, a *claim*. A name that only the history of a backup uses has none: the owner has that history too.
 
 Invariant: only a split makes a shard use a foreign name. So once no open shard uses it, none ever will, and the claim
-may end (`dwd.sharding.claims`).
+may end (`dwd.cluster.sharding.claims`).
 """
 
 from __future__ import annotations

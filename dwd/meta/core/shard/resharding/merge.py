@@ -8,14 +8,14 @@ from __future__ import annotations
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.meta.core import sessions
-from dwd.meta.core.migrations import ledger
+from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.shard import blocks, drain, references
 from dwd.meta.core.shard.bundles import members
+from dwd.meta.core.shard.changelog import holds
+from dwd.meta.core.shard.changelog.commands import ReleaseHold
+from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.core.shard.commands import AckGc, Drain
-from dwd.meta.core.shard.history import holds
-from dwd.meta.core.shard.history.commands import ReleaseHold
-from dwd.meta.core.shard.history.schema import INHERITED_VERSION
-from dwd.meta.core.shard.resharding import merge_followers, merge_history, merge_outbox
+from dwd.meta.core.shard.resharding import merge_changelog, merge_followers, merge_outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Tx, has_version
@@ -48,7 +48,7 @@ EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
 """Tables that the child begins without rows in. A restore then has to begin again."""
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
-    *(*merge_followers.TABLES, *merge_history.TABLES, *merge_outbox.TABLES),
+    *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES),
 )
 """The rest. A test holds that these four name every table of a shard."""
 
@@ -94,7 +94,7 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     """
     index = _renumber_inline(tx, at.index)
     merge_followers.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp))
-    merge_history.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
+    merge_changelog.absorb(tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end))
     merge_outbox.absorb(tx, cut, At(index=index, stamp=at.stamp))
     for table in DISJOINT:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
@@ -102,7 +102,7 @@ def absorb(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")
     for table in EMPTIED:
         tx.run(f"DELETE FROM main.{table}")
-    ledger.absorb(tx)
+    applied_table.absorb(tx)
     tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
     sessions.absorb(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
     tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())

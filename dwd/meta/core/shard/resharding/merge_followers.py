@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import LiteralString
 
 from dwd.meta.core.shard import cursors
+from dwd.meta.core.shard.replication import entries
 from dwd.meta.core.shard.resharding.bounds import Bounds
-from dwd.meta.core.shard.shared import entries
 from dwd.meta.core.tx import At, Row, Tx
 
 TABLES = ("shares", "feeds", "leaves", "decisions", "write_gate", "pacts", "cursors")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import LiteralString
 
-from dwd.meta.core.shard.history.schema import INHERITED_VERSION
+from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.core.shard.outbox import schema as outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.tx import Tx, has_version

@@ -19,10 +19,10 @@ from dwd.base.sql_text import placeholders
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import drain, extents, references
 from dwd.meta.core.shard.commands import Drain
+from dwd.meta.core.shard.replication import entries
 from dwd.meta.core.shard.resharding import foreign
 from dwd.meta.core.shard.resharding.bounds import OWN
 from dwd.meta.core.shard.resharding.commands import TrimShard
-from dwd.meta.core.shard.shared import entries
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Row, has_version
 

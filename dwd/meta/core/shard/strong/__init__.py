@@ -1,1 +1,1 @@
-"""Makes a shard a Paxos acceptor for the keys of strong buckets. `dwd.strong` is the proposer."""
+"""Makes a shard a Paxos acceptor for the keys of strong buckets. `dwd.regions.strong` is the proposer."""

@@ -5,18 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import assert_never
 
-from dwd.base.pacts import changing, not_offered
+from dwd.base.strong_buckets import changing, not_offered
 from dwd.base.versions import draft_dot
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.aging_commands import ExpireVersions
 from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, ShardCommand
 from dwd.meta.core.shard.put import Draftable
+from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, Keep
 from dwd.meta.core.shard.resharding import bounds
-from dwd.meta.core.shard.shared.commands import STEP_ROWS
-from dwd.meta.core.shard.shared.conflict_commands import CloseConflict, Keep
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.shard.strong import commands, drafts, pacts, votes
+from dwd.meta.core.shard.strong import bucket_configs, commands, drafts, votes
 from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.tx import At
 
@@ -39,7 +39,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
         case commands.AdoptVotes():
             votes.adopt(shard.tx, command, at)
         case commands.MarkPact():
-            pacts.mark(shard.tx, command, at)
+            bucket_configs.mark(shard.tx, command, at)
         case commands.SweepPacts():
             _sweep(shard, at)
         case _:
@@ -53,11 +53,11 @@ def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
     Raises for what would change an object of a strong bucket without a vote, and for a draft without its pact.
     """
     if isinstance(command, Draftable):
-        if command.era != pacts.era_of(shard, command.bucket):
+        if command.era != bucket_configs.era_of(shard, command.bucket):
             raise changing(command.bucket)
         if command.era and not isinstance(command, DeleteObject) and command.room is not None:
             return replace(command, room=drafts.room_left(shard.tx, command.bucket, command.key, command.room))
-    elif isinstance(command, _Unvoted) and pacts.era_of(shard, command.bucket):
+    elif isinstance(command, _Unvoted) and bucket_configs.era_of(shard, command.bucket):
         if not isinstance(command, CloseConflict):
             raise changing(command.bucket)
         if command.keep is not Keep.CURRENT:
@@ -77,7 +77,7 @@ def _sweep(shard: Shard, at: At) -> None:
     # Where another pact has followed, drafts are left to its verdicts.
     left = (
         []
-        if pacts.era_of(shard, bucket)
+        if bucket_configs.era_of(shard, bucket)
         else list(tx.rows(statement, (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS)))
     )
     for key, name in left:

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from dwd.base.crdt.register import NO_DOT
 from dwd.base.ids import RegionId, Stamp
-from dwd.crdt.register import NO_DOT
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote, OldDraft, PactMark, PactMarks
 

@@ -8,22 +8,22 @@ Invariants:
 
 from __future__ import annotations
 
+from dwd.base.crdt.register import Register
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.notifications import Event
-from dwd.base.pacts import changing
+from dwd.base.strong_buckets import changing
 from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_dot, draft_name
-from dwd.crdt.register import Register
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects
-from dwd.meta.core.shard.outbox import verdicts
+from dwd.meta.core.shard.outbox import pending_events
 from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
+from dwd.meta.core.shard.replication import entries, inbound, slots, version_notes
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, MergeRemote
+from dwd.meta.core.shard.replication.rows import HERE, Content, SharedEntry, Slot
 from dwd.meta.core.shard.rows import Room
-from dwd.meta.core.shard.shared import arrival, entries, noted, slots
-from dwd.meta.core.shard.shared.commands import STEP_ROWS, MergeRemote
-from dwd.meta.core.shard.shared.rows import HERE, Content, SharedEntry, Slot
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.shard.strong import pacts
+from dwd.meta.core.shard.strong import bucket_configs
 from dwd.meta.core.shard.strong.rows import Decree
 from dwd.meta.core.tx import At, Reader
 
@@ -41,7 +41,7 @@ def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at
     slots.insert(shard, bucket, slot, content, kept, at)
     if shard.outbox.watches(bucket):
         change = creation(CURRENT, new.size, new.etag, new.part_count) if new else ObjectChange(Event.DELETED, CURRENT)
-        verdicts.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
+        pending_events.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
     return slot.name
 
 
@@ -65,15 +65,15 @@ def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     """Carries out MergeRemote for the draft of another region."""
     bucket, slot, content = command.bucket, Slot(key=command.key, name=command.slot), command.content
     shard.admit_copy(bucket, slot.key.encode(), command.bucket_epoch)
-    if not pacts.era_of(shard, bucket):
+    if not bucket_configs.era_of(shard, bucket):
         raise changing(bucket)
     if slots.find(shard.tx, bucket, slot) is not None:
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if content is None or content.marker:
         raise InvalidArgument("geo.malformed", "a draft travels with its object")
-    noted.check(content.headers, command.register.notes)
-    arrival.check(shard, command, content, at)
-    slots.insert(shard, bucket, slot, content, arrival.take(shard, command, content, at), at)
+    version_notes.check(content.headers, command.register.notes)
+    inbound.check(shard, command, content, at)
+    slots.insert(shard, bucket, slot, content, inbound.take(shard, command, content, at), at)
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -121,7 +121,7 @@ def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
     slot = Slot(key=key, name=draft_name(draft))
     if draft > 0 and (found := slots.find(shard.tx, bucket, slot)):
         slots.vacate(shard, bucket, slot, found, at)
-        verdicts.forget_draft(shard, bucket, key.encode(), draft)
+        pending_events.forget_draft(shard, bucket, key.encode(), draft)
 
 
 def _copy_of(shard: Shard, held: objects.Present) -> objects.NewObject:

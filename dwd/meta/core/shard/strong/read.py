@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from dwd.base.crdt.clock import vector_of
 from dwd.base.errors import Unavailable
 from dwd.base.versions import NULL_VERSION, draft_dot, draft_name
-from dwd.crdt.clock import vector_of
 from dwd.meta.core.shard import objects
+from dwd.meta.core.shard.replication import entries, schema, slots
+from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.resharding import bounds
-from dwd.meta.core.shard.shared import entries, schema, slots
-from dwd.meta.core.shard.shared.rows import Slot
-from dwd.meta.core.shard.strong import commands, pacts, votes
+from dwd.meta.core.shard.strong import bucket_configs, commands, votes
 from dwd.meta.core.shard.strong.rows import Decree, KeyNews, NamedVote, OldDraft
 from dwd.meta.core.tx import Reader
 
@@ -33,7 +33,7 @@ def answer(reader: Reader, query: commands.StrongQuery) -> object:
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, commands.GetPactChores):
         return _chores(reader, query)
-    pacts.require(reader, query.bucket, query.era)
+    bucket_configs.require(reader, query.bucket, query.era)
     return _of_pact(reader, query)
 
 
@@ -55,7 +55,7 @@ def _of_pact(reader: Reader, query: commands.PactQuery) -> object:  # noqa: PLR0
         case commands.CountUnusedVotes():
             return _unused(reader, query)
         case commands.GetPactMarks():
-            return pacts.marks(reader, query.era)
+            return bucket_configs.marks(reader, query.era)
         case _:
             assert_never(query)
 

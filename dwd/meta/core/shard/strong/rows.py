@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
+from dwd.base.crdt.clock import Vector
+from dwd.base.crdt.register import NO_DOT
 from dwd.base.ids import Stamp
-from dwd.crdt.clock import Vector
-from dwd.crdt.register import NO_DOT
 
 VERDICTS_MAX = 64
 

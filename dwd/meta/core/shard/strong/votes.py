@@ -10,15 +10,15 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
+from dwd.base.crdt.clock import require_in_time
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
-from dwd.base.pacts import PactState, changing
+from dwd.base.strong_buckets import PactState, changing
 from dwd.base.versions import DRAFTED
-from dwd.crdt.clock import require_in_time
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.outbox import verdicts
+from dwd.meta.core.shard.outbox import pending_events
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.shard.strong import drafts, pacts
+from dwd.meta.core.shard.strong import bucket_configs, drafts
 from dwd.meta.core.shard.strong.commands import AdoptVotes, CastVote, ClearNews, EnactDecree
 from dwd.meta.core.shard.strong.rows import VERDICTS_MAX, Decree, DraftVerdict, Fate, KeyVote
 from dwd.meta.core.tx import At, Reader, Tx
@@ -40,7 +40,7 @@ def voted(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
 
 def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
     """Carries out CastVote."""
-    pact = pacts.require(tx, command.bucket, command.era)
+    pact = bucket_configs.require(tx, command.bucket, command.era)
     if command.draft and pact.state is PactState.CLOSING:
         raise changing(command.bucket)
     _check(command.ballot, command.decree or Decree(), at)
@@ -58,13 +58,13 @@ def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
 
 def enact(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     """Carries out EnactDecree. What was chosen may be taken as accepted whatever was promised."""
-    pact, ballot = pacts.require(shard.tx, command.bucket, command.era), command.ballot
+    pact, ballot = bucket_configs.require(shard.tx, command.bucket, command.era), command.ballot
     _check(ballot, command.decree, at)
     vote = find(shard.tx, pact.era, command.key)
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
-    if shard.region_for(pact.bucket) in pact.holders and pacts.era_of(shard, pact.bucket) == pact.era:
-        told = verdicts.release(shard, pact.bucket, command.key.encode(), command.decree)
+    if shard.region_for(pact.bucket) in pact.holders and bucket_configs.era_of(shard, pact.bucket) == pact.era:
+        told = pending_events.release(shard, pact.bucket, command.key.encode(), command.decree)
         if ballot > vote.shown and drafts.show(shard, pact.bucket, command.key, command.decree, at, notifies=not told):
             vote = replace(vote, shown=ballot)
         drafts.drop_judged(shard, pact.bucket, command.key, command.decree, at)
@@ -74,7 +74,7 @@ def enact(shard: Shard, command: EnactDecree, at: At) -> Receipt:
 
 def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Carries out AdoptVotes. What this region does not show is news for it: the others may have cleared theirs."""
-    pact = pacts.require(tx, command.bucket, command.era)
+    pact = bucket_configs.require(tx, command.bucket, command.era)
     for one in command.votes:
         _check(one.vote.promised, one.vote.decree, at)
         if not 0 <= one.vote.chosen <= one.vote.accepted <= one.vote.promised:
@@ -93,7 +93,7 @@ def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
 
 def clear_news(tx: Tx, command: ClearNews) -> None:
     """Carries out ClearNews."""
-    pacts.require(tx, command.bucket, command.era)
+    bucket_configs.require(tx, command.bucket, command.era)
     for one in command.news:
         which = (command.era, command.region, one.key.encode(), one.ballot)
         tx.run("DELETE FROM news WHERE era = ? AND region = ? AND key = ? AND ballot <= ?", which)

@@ -1,0 +1,63 @@
+"""Computes shell completions.
+
+The shell runs dwctl with VARIABLE set and the words up to the cursor as arguments. The last one is being typed, and
+may be empty. Each line of the output is a word, a tab and a description.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from dwctl.cmdline import tree, values
+from dwctl.cmdline.dispatch import HELP, Load
+from dwctl.cmdline.pages import choices, summary
+
+_PLAIN = re.compile(r"[\w.,:/=@+-]+")
+"""Only such words are offered: shells insert what they are given without quoting it."""
+
+
+def completions(load: Load, words: Sequence[str]) -> list[str]:
+    *before, typed = words or [""]
+    found = tree.find(tree.built(load(before[0] if before else HELP[0]), before), before)
+    offered = _offered(found, typed)
+    return [f"{word}\t{about}" for word, about in offered.items() if word.startswith(typed) and _PLAIN.fullmatch(word)]
+
+
+def _offered(found: tree.Found, typed: str) -> dict[str, str]:
+    parameters = [one for one in found.command.params if not one.hidden]
+    options = {name: one for one in parameters for name in (*one.opts, *one.secondary_opts) if name.startswith("-")}
+    given, count, pending = _read(found.rest, options)
+    if pending is None and typed.startswith("-"):
+        return {name: one.help or "" for name, one in options.items() if name.startswith("--")} | {HELP[0]: ""}
+    if pending is None and tree.below(found.command):
+        return {} if found.rest else {name: summary(inner) for name, inner in tree.below(found.command).items()}
+    arguments = [one for one in parameters if one.param_type_name == "argument"]
+    if pending is None and arguments and (count < len(arguments) or arguments[-1].nargs == -1):
+        pending = arguments[min(count, len(arguments) - 1)]
+    if pending is None:
+        return {}
+    if fixed := choices(pending):
+        return dict.fromkeys(fixed, "")
+    kinds = values.kinds_of(" ".join(found.path), pending.opts[0])
+    return values.look_up(kinds, given.get("--context")) if kinds else {}
+
+
+def _read(words: Sequence[str], options: dict[str, Any]) -> tuple[dict[str, str], int, Any]:
+    """Returns the values of options, the number of arguments, and the option that still lacks its value."""
+    given: dict[str, str] = {}
+    count, pending = 0, None
+    for word in words:
+        name, equals, value = word.partition("=")
+        if pending is not None and word == "=":  # bash makes three words of --context=lab
+            continue
+        if pending is not None:
+            given[pending.opts[0]], pending = word, None
+        elif name in options and equals:
+            given[name] = value
+        elif word in options:
+            pending = None if options[word].is_flag else options[word]
+        else:
+            count += 1
+    return given, count, pending

@@ -1,0 +1,1 @@
+"""Commands for the block store: devices, layouts, profiles, scrubbing and repair."""

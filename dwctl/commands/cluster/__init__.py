@@ -1,0 +1,1 @@
+"""Commands for operating one region: status, settings, shards, failover and recovery."""

@@ -1,0 +1,170 @@
+"""dwctl events: what happened to the cluster, in one order, with causes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dwctl import live_view
+from dwctl.credentials import now_unix_ms
+from dwctl.output import Output
+from dwctl.session import GROUP_MAX, STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwctl.text import when
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.escaping import visible
+from dwd.base.ids import parse_event_name
+from dwd.base.instants import parse_since
+from dwd.base.units import first_few
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import events_pb2
+
+SUBJECTS_NAMED_MAX = 12
+EXAMPLE = "Example: dwctl events --since 2h; dwctl events --node n3 --follow; dwctl events e142"
+LATEST_DEFAULT = 50
+LIMIT_MAX = 300_000
+"""No history is longer."""
+PAGE_MAX = 1_000
+_WHAT = Column(name="what", folded_chars=40)
+STALE = "control has no leader that answers: this is one node's copy, and newer events may exist"
+
+
+def events(
+    event: Annotated[str, typer.Argument(help="Show this event with its causes and effects, like e142.")] = "",
+    since: Annotated[str, typer.Option(help="All events from then on, like 2h, 7d or 2026-03-01.")] = "",
+    node: Annotated[str, typer.Option(help="Only about this node.")] = "",
+    device: Annotated[str, typer.Option(help="Only about this device.")] = "",
+    bucket: Annotated[str, typer.Option(help="Only about this bucket.")] = "",
+    job: Annotated[str, typer.Option(help="Only about this job, and what it did.")] = "",
+    shard: Annotated[
+        int | None, typer.Option(min=0, max=GROUP_MAX, help="Only about this shard; 0 is control.")
+    ] = None,
+    kind: Annotated[
+        list[str] | None, typer.Option(help="Only of this kind, like node or node.down; repeatable.")
+    ] = None,
+    warnings: Annotated[bool, typer.Option("--warnings", help="Only what failed or went away.")] = False,
+    limit: Annotated[
+        int | None, typer.Option(min=0, max=LIMIT_MAX, help=f"The latest so many; {LATEST_DEFAULT} without --since.")
+    ] = None,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing events as they happen.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what happened to the cluster, oldest first, and what caused it."""
+    sink = output(as_json)
+    named = {"node": node, "device": device, "bucket": bucket, "job": job, "kinds": kind, "warnings": warnings}
+    wanted: dict[str, Any] = {name: value for name, value in named.items() if value}
+    if shard is not None:
+        wanted["shard"] = shard
+    if since:
+        wanted["since_unix_ms"] = parse_since(since, now_unix_ms(), code="units.duration")
+    if event and (wanted or follow or limit is not None):
+        raise InvalidArgument("dwctl.usage", "one event is shown as it is", hint="leave out the event or the options")
+    with admin(context) as client:
+        if event:
+            _show_chain(client, event, sink)
+            return
+        found = _latest(client, wanted, (LIMIT_MAX if since else LATEST_DEFAULT) if limit is None else limit)
+    if follow:
+        _follow(context, wanted, found, sink)
+        return
+    sink.table(events_table(found.events), as_document(found))
+    if found.more:
+        sink.note("there are earlier events: see --since and --limit")
+    if found.stale:
+        sink.note(STALE)
+
+
+def events_table(found: Iterable[events_pb2.Event]) -> Table:
+    columns = ("event", "time", Column(name="kind", rank=2), Column(name="cause", rank=1), _WHAT)
+    return table("events", columns, ((e.id, when(e.unix_ms), e.kind, e.cause or "-", _what(e)) for e in found))
+
+
+def event_line(event: events_pb2.Event) -> str:
+    """Returns the event on one line, where there is no table."""
+    return f"{event.id}  {when(event.unix_ms)}  {visible(_what(event))}" + (
+        f" (cause: {event.cause})" if event.cause else ""
+    )
+
+
+def _what(event: events_pb2.Event) -> str:
+    return f"{event.text}, by {event.by}" if event.by else event.text
+
+
+def _latest(client: AdminClient, wanted: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
+    """Returns the last `limit` events that fit as one page, whose `newest` is where to go on."""
+    pages: list[events_pb2.ListEventsReply] = []
+    count = 0
+    while not pages or (pages[-1].more and count < limit):
+        before = pages[-1].events[0].id if pages else ""
+        size = max(1, min(PAGE_MAX, limit - count))
+        request = client.events_pb.ListEventsRequest(latest=True, before=before, limit=size, **wanted)
+        pages.append(client.ask(client.events.ListEvents, request))
+        count += len(pages[-1].events)
+    whole: events_pb2.ListEventsReply = client.events_pb.ListEventsReply(
+        events=[event for page in reversed(pages) for event in page.events] if limit else [],
+        more=pages[-1].more or count > limit,
+        oldest=pages[-1].oldest,
+        newest=pages[0].newest,
+        stale=any(page.stale for page in pages),
+    )
+    return whole
+
+
+def _follow(context: str | None, wanted: dict[str, Any], first: events_pb2.ListEventsReply, sink: Output) -> None:
+    """Prints each event once and in order, whichever node tells it: all nodes number them alike."""
+    after, trouble = first.newest, ""
+
+    def print_new(client: AdminClient) -> bool:
+        nonlocal after
+        while True:
+            request = client.events_pb.ListEventsRequest(after=after, limit=PAGE_MAX, **wanted)
+            page = client.ask(client.events.ListEvents, request, seconds=STATUS_SECONDS)
+            if _number(page.oldest) > _number(after) + 1:
+                sink.note(f"events before {page.oldest} were forgotten meanwhile")
+            _print_each(page.events, sink)
+            if page.more:
+                after = page.events[-1].id
+                continue
+            # A stale copy may be behind what was printed. A fresh one is so only after a recovery that lost events.
+            after = max(after, page.newest, key=_number) if page.stale else page.newest
+            return page.stale
+
+    _print_each(first.events, sink)
+    for found in live_view.follow(lambda: admin(context), print_new, patient=True):
+        now = f"asking other nodes: {found.message}" if isinstance(found, DwError) else STALE if found else ""
+        if now != trouble:
+            sink.note(now or "up to date again")
+        trouble = now
+
+
+def _print_each(found: Iterable[events_pb2.Event], sink: Output) -> None:
+    for event in found:
+        sink.value(as_document(event), event_line(event))
+
+
+def _number(event: str) -> int:
+    return parse_event_name(event) if event else 0
+
+
+def _show_chain(client: AdminClient, event: str, sink: Output) -> None:
+    found = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
+    own = found.event
+    lines = [event_line(own), f"  kind: {own.kind} ({own.severity})"]
+    lines += [f"  about: {first_few(own.about, SUBJECTS_NAMED_MAX)}"] if own.about else []
+    if own.cause:
+        lost = found.causes[0].cause if found.causes else own.cause
+        lines += ["what led to it:", *([f"  {lost} (not shown, or not kept any more)"] if lost else [])]
+        lines += [f"  {event_line(cause)}" for cause in found.causes]
+    else:
+        lines.append("no cause is known")
+    if found.effects:
+        lines += ["what followed from it:", *(f"  {event_line(effect)}" for effect in found.effects)]
+        lines += ["  and more"] if found.more_effects else []
+    sink.value(as_document(found), "\n".join(lines))
+    if found.stale:
+        sink.note(STALE)

@@ -1,0 +1,92 @@
+"""dwctl shard mode: explain, set, pause and resume what the cluster does about shards by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.cluster.settings.changes import change_settings
+from dwctl.jobs import DryRunFlag
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Table, table
+from dwd.base.units import counted, format_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import shards_pb2
+
+app = typer.Typer(no_args_is_help=True)
+
+MODES = "manual, conservative, moderate, aggressive, predictive, or intelligent, which picks by the number of nodes."
+
+
+@app.command(epilog="Example: dwctl shard mode explain")
+def explain(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Say which mode holds and why, its limits and its budget, and the criteria of all modes."""
+    with admin(context) as client:
+        found = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
+    output(as_json).page(_lines(found), [criteria_table(found.criteria)], as_document(found))
+
+
+@app.command("set", epilog="Example: dwctl shard mode set predictive; dwctl shard mode set aggressive --advise")
+def set_(
+    mode: Annotated[str, typer.Argument(help=MODES)],
+    advise: Annotated[
+        bool, typer.Option("--advise", help="Only write decisions into `dwctl shard history`, and start no job.")
+    ] = False,
+    dry_run: DryRunFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Choose the mode. It holds from the next window on."""
+    _change({"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run, context, as_json)
+
+
+@app.command(epilog="Example: dwctl shard mode pause")
+def pause(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Stop the cluster's own decisions until `resume`. Measuring, and jobs under way, go on."""
+    _change({"shards.paused": "on"}, dry_run, context, as_json)
+
+
+@app.command(epilog="Example: dwctl shard mode resume")
+def resume(dry_run: DryRunFlag = False, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Let the cluster decide about its shards again."""
+    _change({"shards.paused": None}, dry_run, context, as_json)
+
+
+def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
+    rows = (
+        (
+            one.mode,
+            one.nodes or "-",
+            f"{one.split_at:.0%} for {one.hot_windows}" if one.split_at else "never",
+            f"{one.merge_below:.0%} for {one.cold_windows:,}" if one.merge_below else "never",
+            "yes" if one.split_at else "no",
+            "yes" if one.forecasts else "no",
+        )
+        for one in criteria
+    )
+    return table("modes", ("mode", "nodes", "splits at", "merges below", "moves", "forecasts"), rows)
+
+
+def _change(values: dict[str, str | None], dry_run: bool, context: str | None, as_json: bool) -> None:
+    with admin(context) as client:
+        request = client.settings_pb.SettingsChangeRequest()
+        for name, value in values.items():
+            request.wishes.add(name=name, value=value)
+        change_settings(client, request, dry_run=dry_run, as_json=as_json)
+
+
+def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
+    picked = f", which {found.chosen} picks for {counted(found.nodes, 'node')}" if found.chosen != found.mode else ""
+    yield f"The mode is {found.mode}{picked}."
+    if found.paused:
+        yield "It is paused until `dwctl shard mode resume`."
+    if found.dry_run:
+        yield "It only advises: decisions go into `dwctl shard history`, and no job is started."
+    yield "The limits of a shard: " + ", ".join(found.limits) + "."
+    left = f"; {format_duration(found.gap_left_seconds)} of it are left" if found.gap_left_seconds else ""
+    yield f"The minimum gap between changes is {format_duration(found.gap_seconds)}{left}."
+    yield f"Of {found.budget_keys:,} keys that may move in 24 hours, {found.spent_keys:,} have."
+    yield f"Percentages are of the settings shards.split_*; `for` counts windows of {found.window_seconds} s."

@@ -1,0 +1,90 @@
+"""dwctl cluster: the state of the whole, and a recount of what is stored."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.cluster import recover
+from dwctl.commands.cluster.settings import tier
+from dwctl.commands.net import authority
+from dwctl.jobs import concluded, follow_job, start_job
+from dwctl.live_view import follow, show
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, cluster_status, output
+from dwctl.views import status_page
+from dwd.base.exits import Exit
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+    from dwd.pb.admin.v1 import admin_pb2
+
+app = typer.Typer(no_args_is_help=True)
+app.add_typer(recover.app)
+app.add_typer(authority.app)
+app.add_typer(tier.app)
+
+EXAMPLE = "Example: dwctl status --watch"
+CHECK_EXITS = {"healthy": Exit.DONE, "degraded": Exit.FAILED, "unavailable": Exit.UNAVAILABLE}
+"""The exit codes of `status --check`. Where no node answers dwctl exits as UNAVAILABLE anyway."""
+
+
+@app.command(epilog="Example: dwctl cluster status --watch")
+def status(
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
+    check: Annotated[
+        bool,
+        typer.Option("--check", help="Tell health by the exit code: 0 healthy, 1 degraded, 5 unavailable or silent."),
+    ] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show health, nodes, groups with their leaders, devices, and what is not fully redundant."""
+    sink = output(as_json)
+    if watch and sink.on_terminal:
+        console = sink.console()
+
+        def page(found: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
+            return status_page.for_people(found, width=console.width, height=height)
+
+        show(console, follow(lambda: admin(context), cluster_status), page)
+        return
+    with admin(context) as client:
+        found = cluster_status(client)
+    if sink.on_terminal:
+        sink.console().print(status_page.for_people(found, width=sink.console().width))
+    else:
+        lines = (status_page.title(found), *status_page.head(found), *status_page.reasons(found))
+        sink.page(lines, status_page.tables(found), as_document(found))
+    if check:
+        raise typer.Exit(CHECK_EXITS.get(found.health, Exit.FAILED))
+
+
+@app.command(epilog="Example: dwctl cluster verify --pages")
+def verify(
+    pages: Annotated[bool, typer.Option("--pages", help="Read and check every fragment, not only ask for it.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Recount redundancy from the devices; exit 1 unless every fragment that should exist does.
+
+    It is a job: a node that goes away meanwhile is replaced, and an interrupt leaves it to end by itself.
+    """
+    sink = output(as_json)
+    with admin(context) as client:
+        job = start_job(client, "cluster.verify", {"pages": "yes" if pages else "no"}, as_json=as_json)
+        ended = follow_job(client, job, as_json=as_json)
+    if ended.state != "done":
+        concluded(ended, sink)
+    found = json.loads(ended.result)
+    sink.value(
+        found,
+        f"{found['blocks_done']:,} blocks: {found['fragments_found']:,} of {found['fragments_expected']:,} fragments "
+        f"found, {found['fragments_bad']:,} bad\n"
+        f"{found['blocks_degraded']:,} blocks not fully redundant, {found['blocks_unreadable']:,} unreadable, "
+        f"{found['blocks_unknown']:,} not known (a device did not answer)",
+    )
+    if found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]:
+        raise typer.Exit(1)

@@ -1,0 +1,58 @@
+"""dwctl wait: holds a script until the cluster is as it needs it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from typing import Annotated
+
+import typer
+
+from dwctl import live_view
+from dwctl.conditions import FORMS, Look, Seen, parse_condition
+from dwctl.output import Output
+from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwd.base.errors import DwError
+from dwd.base.quantities import parse_duration
+
+EXAMPLE = "Example: dwctl wait node/n3=up heal=done --timeout 1h; dwctl wait job/j142=ended 'lag<5s'"
+
+
+def wait(
+    conditions: Annotated[list[str], typer.Argument(metavar="CONDITION...", help=", ".join(FORMS) + ".")],
+    timeout: Annotated[str, typer.Option(help="When to give up, like 30s or 1h; 0s looks once.")] = "10m",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Wait until all conditions hold together. Exits 1 if they do not in time, and 5 if no node answers by then."""
+    looks = {text: parse_condition(text) for text in conditions}
+    sink = output(as_json)
+    try:
+        _until(context, looks, time.monotonic() + parse_duration(timeout), sink)
+    except KeyboardInterrupt:
+        sink.interrupted("stopped waiting", "the cluster goes on as it was; the same command waits again")
+        raise
+
+
+def _until(context: str | None, looks: Mapping[str, Look], deadline: float, sink: Output) -> None:
+    told = ""
+    for seen in _looking(context, looks):
+        if isinstance(seen, DwError):
+            error = seen
+        elif unmet := "; ".join(f"{text} ({one.found})" for text, one in seen.items() if not one.holds):
+            error = DwError("dwctl.not_yet", f"still waiting for {unmet}", hint="see `dwctl why cluster`")
+        else:
+            found = {text: one.found for text, one in seen.items()}
+            sink.value({"conditions": found}, "\n".join(f"{text} holds" for text in found))
+            return
+        if time.monotonic() >= deadline:
+            raise error
+        if error.message != told:
+            told = error.message
+            sink.note(told)
+
+
+def _looking(context: str | None, looks: Mapping[str, Look]) -> Iterator[dict[str, Seen] | DwError]:
+    return live_view.follow(
+        lambda: admin(context), lambda client: {text: look(client) for text, look in looks.items()}, patient=True
+    )

@@ -1,0 +1,1 @@
+"""Commands for features, under the names that `dwd.features` gives them."""

@@ -1,0 +1,202 @@
+"""The verbs about alerts themselves: list, show, ack, resolve, history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.features.alerting.channels import NOBODY_IS_TOLD
+from dwctl.commands.features.alerting.outbox import STALE, deliveries_table
+from dwctl.credentials import now_unix_ms
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwctl.text import when
+from dwd.base.escaping import visible
+from dwd.base.instants import parse_since
+from dwd.base.units import counted, format_duration
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import alerts_pb2
+
+app = typer.Typer()
+LIMIT_MAX = 1_000
+MatchersArgument = Annotated[
+    list[str] | None, typer.Argument(help="Only what fits all of these, like node=n3 or severity=critical.")
+]
+AlertsArgument = Annotated[list[str], typer.Argument(help="Alerts like a17, or a rule for all its alerts that fire.")]
+CommentOption = Annotated[str, typer.Option(help="A remark that is kept with it.")]
+_WHAT = Column(name="what", folded_chars=30)
+
+
+@app.command("list", epilog="Example: dwctl alert list; dwctl alert list severity=critical")
+def list_(matchers: MatchersArgument = None, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the alerts that are not resolved, the worst first."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
+    sink.table(alerts_table(found.alerts), as_document(found))
+    if found.more:
+        sink.note("there are more alerts: choose some with a matcher, like rule=NodeDown")
+    if not found.channels:
+        sink.note(NOBODY_IS_TOLD)
+    if found.dead_letters:
+        sink.note(f"{counted(found.dead_letters, 'message')} could not be delivered: see `dwctl alert outbox list`")
+    if found.stale:
+        sink.note(STALE)
+
+
+@app.command(epilog="Example: dwctl alert show a17")
+def show(
+    alert: Annotated[str, typer.Argument(help="An alert like a17, or a rule for its worst open alert.")],
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what an alert means, what helps, and who was told."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
+    lines = list(_described(found))
+    if found.deliveries and not as_json:
+        sink.page(lines, [deliveries_table(found.deliveries)], as_document(found))
+    else:
+        sink.value(as_document(found), "\n".join(lines))
+    if found.stale:
+        sink.note(STALE)
+
+
+@app.command(epilog="Example: dwctl alert ack a17 --comment 'disk is ordered'")
+def ack(
+    alerts: AlertsArgument, comment: CommentOption = "", context: ContextOption = None, as_json: JsonFlag = False
+) -> None:
+    """Say that you work on alerts. That stops their escalation and their reminders."""
+    with admin(context) as client:
+        request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
+        found = client.change(client.alerts.AcknowledgeAlerts, request)
+    output(as_json).table(alerts_table(found.alerts), as_document(found))
+
+
+@app.command(epilog="Example: dwctl alert resolve a17")
+def resolve(
+    alerts: AlertsArgument, comment: CommentOption = "", context: ContextOption = None, as_json: JsonFlag = False
+) -> None:
+    """End alerts by hand. Alerts end by themselves when their cause does."""
+    sink = output(as_json)
+    with admin(context) as client:
+        request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
+        found = client.change(client.alerts.ResolveAlerts, request)
+    sink.table(alerts_table(found.alerts), as_document(found))
+    sink.note("an alert whose cause remains fires anew; `dwctl alert silence add` keeps it quiet")
+
+
+@app.command(epilog="Example: dwctl alert history --since 7d; dwctl alert history --by-rule")
+def history(
+    matchers: MatchersArgument = None,
+    since: Annotated[str, typer.Option(help="Only alerts resolved since then, like 7d or 2026-03-01.")] = "",
+    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
+    by_rule: Annotated[bool, typer.Option("--by-rule", help="Count the alerts, with MTTA and MTTR by rule.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List resolved alerts, with the mean times to acknowledge (MTTA) and to resolve (MTTR)."""
+    sink = output(as_json)
+    since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
+    with admin(context) as client:
+        request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
+        found = client.ask(client.alerts.ListAlertHistory, request)
+    sink.table(_times_table(found.rules) if by_rule else _history_table(found.alerts), as_document(found))
+    if found.all.alerts:
+        mtta, mttr = _means(found.all)
+        sink.note(f"{counted(found.all.alerts, 'alert')}, {found.all.acknowledged} acknowledged")
+        sink.note(f"MTTA {mtta}, MTTR {mttr}")
+    if found.more and not by_rule:
+        sink.note("there are earlier alerts: see --limit")
+
+
+def alerts_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
+    columns = (
+        "alert",
+        Column(name="severity", is_state=True),
+        Column(name="state", is_state=True),
+        Column(name="since", rank=2),
+        Column(name="rule", rank=1),
+        Column(name="muted by", rank=3),
+        _WHAT,
+    )
+    rows = (
+        (a.id or "-", a.severity, state_of(a), when(a.since_unix_ms), a.rule, a.muted_by or "-", a.summary)
+        for a in alerts
+    )
+    return table("alerts", columns, rows)
+
+
+def state_of(alert: alerts_pb2.AlertInfo) -> str:
+    return "muted" if alert.muted_by and alert.state == "firing" else alert.state
+
+
+def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
+    alert, rule = found.alert, found.rule
+    yield f"{alert.id or alert.rule}: {visible(alert.summary)} ({alert.severity}, {alert.state})"
+    labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
+    told = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
+    facts = {
+        "seen": alert.explanation,
+        "rule": f"{alert.rule}: {rule.condition}" if rule.condition else alert.rule,
+        "labels": labels,
+        "meaning": rule.meaning,
+        "impact": rule.impact,
+        "since": _at(alert.since_unix_ms),
+        "fired": _at(alert.fired_unix_ms),
+        "acknowledged": _at(alert.acknowledged_unix_ms, alert.acknowledged_by),
+        "resolved": _at(alert.resolved_unix_ms, alert.resolved_by),
+        "comment": alert.comment,
+        "muted by": alert.muted_by,
+        "told": told or ("nobody" if alert.state == "firing" else ""),
+        "escalates": _at(found.next_step_unix_ms),
+        "dedup key": alert.dedup_key,
+        "grouped with": counted(found.grouped_with, "other alert") if found.grouped_with else "",
+        "runbook": rule.runbook,
+        "what helps": alert.command,
+    }
+    yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)
+
+
+def _at(unix_ms: int, by: str = "") -> str:
+    return when(unix_ms) + (f" by {by}" if by else "") if unix_ms else ""
+
+
+def _history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
+    def after(alert: alerts_pb2.AlertInfo, unix_ms: int) -> str:
+        return format_duration(max(0, unix_ms - alert.fired_unix_ms) / 1000) if unix_ms else "-"
+
+    columns = (
+        "alert",
+        "fired",
+        Column(name="severity", rank=2, is_state=True),
+        Column(name="rule", rank=3),
+        Column(name="to ack", rank=1, is_number=True),
+        Column(name="lasted", is_number=True),
+        _WHAT,
+    )
+    rows = (
+        (
+            *(a.id, when(a.fired_unix_ms), a.severity, a.rule),
+            *(after(a, a.acknowledged_unix_ms), after(a, a.resolved_unix_ms), a.summary),
+        )
+        for a in alerts
+    )
+    return table("resolved alerts", columns, rows)
+
+
+def _times_table(rules: Iterable[alerts_pb2.ResponseTimes]) -> Table:
+    figures = (Column(name=name, is_number=True) for name in ("alerts", "acknowledged", "mtta", "mttr"))
+    rows = ((one.rule, str(one.alerts), str(one.acknowledged), *_means(one)) for one in rules)
+    return table("resolved alerts", ("rule", *figures), rows)
+
+
+def _means(times: alerts_pb2.ResponseTimes) -> tuple[str, str]:
+    return (
+        format_duration(times.mtta_seconds) if times.HasField("mtta_seconds") else "-",
+        format_duration(times.mttr_seconds) if times.HasField("mttr_seconds") else "-",
+    )

@@ -1,0 +1,82 @@
+"""dwctl alert silence: keeping alerts quiet for a time, and maintenance windows."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from dwctl.credentials import now_unix_ms
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.instants import interpretation, parse_time
+from dwd.base.quantities import parse_duration
+from dwd.base.units import counted, format_instant
+
+app = typer.Typer(no_args_is_help=True)
+
+
+@app.command("list", epilog="Example: dwctl alert silence list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the silences that have not ended, and the nodes in maintenance."""
+    with admin(context) as client:
+        found = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
+    columns = (
+        "silence",
+        "matchers",
+        Column(name="kind", rank=3),
+        Column(name="starts", rank=4),
+        "ends",
+        Column(name="alerts", rank=2, is_number=True),
+        Column(name="author", rank=1),
+        Column(name="comment", rank=2),
+    )
+    rows = (
+        (
+            *(one.id or "-", " ".join(one.matchers) or "all", "maintenance" if one.maintenance else "silence"),
+            *(when(one.starts_unix_ms), when(one.ends_unix_ms), str(one.alerts), one.author, one.comment),
+        )
+        for one in found.silences
+    )
+    output(as_json).table(table("silences", columns, rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl alert silence add node=n3 --for 2h --comment 'new disks'")
+def add(
+    duration: Annotated[str, typer.Option("--for", help="How long it lasts, like 30m or 2d.")],
+    matchers: Annotated[
+        list[str] | None, typer.Argument(help="Alerts have to fit all of these, like rule=NodeDown node=n3.")
+    ] = None,
+    start: Annotated[str, typer.Option("--from", help="When it starts, like 2026-03-01T22:00Z; default: now.")] = "",
+    comment: Annotated[str, typer.Option(help="Why.")] = "",
+    maintenance: Annotated[
+        bool, typer.Option("--maintenance", help="It is planned work. Without matchers it mutes every alert.")
+    ] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Tell nobody of alerts for a time. They are still listed, and are sent if they outlast it."""
+    seconds = min(parse_duration(duration), 1 << 31)
+    starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
+    if note := interpretation("--from", start, format_instant(starts)):
+        output(as_json).for_question().note(note)
+    with admin(context) as client:
+        request = client.alerts_pb.AddSilenceRequest(
+            matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
+        )
+        made = client.change(client.alerts.AddSilence, request)
+    span = f"from {when(made.starts_unix_ms)} until {when(made.ends_unix_ms)}"
+    output(as_json).value(as_document(made), f"{made.id} holds {span}; it fits {counted(made.alerts, 'open alert')}")
+
+
+@app.command(epilog="Example: dwctl alert silence end s3")
+def end(
+    silence: Annotated[str, typer.Argument(help="A silence like s3.")],
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """End a silence now. The alerts that it muted are sent."""
+    with admin(context) as client:
+        ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
+    output(as_json).value(as_document(ended), f"{ended.id} has ended")

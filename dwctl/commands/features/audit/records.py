@@ -1,0 +1,160 @@
+"""dwctl audit query, show and tail."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dwctl import live_view
+from dwctl.commands.features.audit import filters
+from dwctl.output import Output
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwctl.text import when
+from dwd.base.errors import DwError, NotFound
+from dwd.base.escaping import visible
+from dwd.base.units import format_instant
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import audit_pb2
+
+LIMIT_MAX = 100_000
+"""More than this is for `export`, which holds nothing in memory."""
+STALE = "the trail has no quorum: newer records may exist"
+NO_CALLER = (
+    "callers are named like user/ann or operator/ann; "
+    "for a person, give --credential one of their keys in `dwctl compliance key list`"
+)
+_GRANTED = re.compile(r"person=(\S+) (?:grant|break-glass)=\w+$")
+_COLUMNS = ("record", "time", "who", Column(name="from", rank=1), Column(name="what", is_state=True, folded_chars=40))
+
+
+def query(
+    since: filters.Since = "",
+    until: filters.Until = "",
+    user: filters.User = "",
+    bucket: filters.Bucket = "",
+    prefix: filters.Prefix = "",
+    action: filters.Action = "",
+    outcome: filters.Outcome = "",
+    kind: filters.Kind = "",
+    address: filters.Address = "",
+    credential: filters.Credential = "",
+    request_id: filters.RequestId = "",
+    limit: Annotated[int, typer.Option(min=1, max=LIMIT_MAX, help="The latest so many.")] = 50,
+    before: Annotated[
+        int | None, typer.Option(min=2, max=filters.SEQUENCE_MAX, help="Only records before this one.")
+    ] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show who did what, oldest first. Sealed records are searched too."""
+    sink = output(as_json)
+    wanted = filters.conditions(since, until, prefix, user=user, bucket=bucket, action=action, outcome=outcome)
+    wanted |= {"kind": kind, "address": address, "credential": credential, "request_id": request_id}
+    with admin(context) as client:
+        found = _latest(client, wanted, limit, before - 1 if before else 0)
+    sink.table(_table(found.records), as_document(found))
+    if user and "/" not in user and not found.records:
+        sink.note(NO_CALLER)
+    if found.cursor:
+        sink.note(f"earlier records may fit too: add --before {found.cursor + 1}")
+    if found.stale:
+        sink.note(STALE)
+
+
+def show(record: filters.SequenceArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show every field of one record."""
+    with admin(context) as client:
+        page = client.ask(client.audit.QueryAudit, client.audit_pb.QueryAuditRequest(cursor=record, limit=1))
+    if not page.records or page.records[0].sequence != record:
+        raise NotFound("audit.no_such_record", f"the trail has no record {record}", hint="see `dwctl audit query`")
+    found = as_document(page.records[0])
+    texts = (f"  {name}: {visible(text)}" for name, text in found.items() if text and isinstance(text, str))
+    output(as_json).value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
+
+
+def tail(
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on printing records as they come.")] = False,
+    limit: Annotated[int, typer.Option("--limit", "-n", min=0, max=LIMIT_MAX, help="The latest so many.")] = 10,
+    user: filters.User = "",
+    bucket: filters.Bucket = "",
+    prefix: filters.Prefix = "",
+    action: filters.Action = "",
+    outcome: filters.Outcome = "",
+    kind: filters.Kind = "",
+    address: filters.Address = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Print the latest records, a line each, and follow the trail."""
+    sink = output(as_json)
+    wanted = filters.conditions(prefix=prefix, user=user, bucket=bucket, action=action, outcome=outcome)
+    wanted |= {"kind": kind, "address": address}
+    with admin(context) as client:
+        found = _latest(client, wanted, limit, 0)
+    _print_each(found.records, sink)
+    if found.stale:
+        sink.note(STALE)
+    if follow:
+        _follow(context, wanted, max([found.newest, *(one.sequence for one in found.records)]) + 1, sink)
+
+
+def _latest(client: AdminClient, wanted: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
+    """Returns the last records that fit, up to the cursor, oldest first."""
+    whole: audit_pb2.AuditPage = client.audit_pb.AuditPage()
+    while True:
+        missing = limit - len(whole.records)
+        request = client.audit_pb.QueryAuditRequest(filter=wanted, newest_first=True, cursor=cursor, limit=missing or 1)
+        page = client.ask(client.audit.QueryAudit, request)
+        whole.records.extend(page.records[:missing])
+        whole.newest, whole.stale = whole.newest or page.newest, whole.stale or page.stale
+        cursor = whole.cursor = page.cursor
+        if not cursor or len(whole.records) == limit:
+            whole.records.reverse()
+            return whole
+
+
+def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Output) -> None:
+    """Prints each record once and in order, whichever node sends it."""
+    trouble = ""
+
+    def print_new(client: AdminClient) -> None:
+        nonlocal cursor, trouble
+        request = client.audit_pb.FollowAuditRequest(filter=wanted, cursor=cursor)
+        for page in client.stream(client.audit.FollowAudit, request):
+            _print_each(page.records, sink)
+            cursor, trouble = page.cursor, ""
+
+    for found in live_view.follow(lambda: admin(context), print_new, patient=True):
+        if isinstance(found, DwError) and found.code not in {trouble, "dwctl.deadline"}:  # every stream has an end
+            sink.note(f"asking other nodes: {found.message}")
+            trouble = found.code
+
+
+def _print_each(records: Iterable[audit_pb2.AuditRecord], sink: Output) -> None:
+    for record in records:
+        sink.value(as_document(record), "  ".join(map(visible, _row(record))))
+
+
+def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
+    return table("records", _COLUMNS, map(_row, records))
+
+
+def _row(one: audit_pb2.AuditRecord) -> tuple[str, ...]:
+    """Returns a row that fits 80 columns. The outcome has no column, and is shown first if it is unusual."""
+    place = "/".join(filter(None, (one.bucket, one.target)))
+    what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place, _grant(one))))
+    return str(one.sequence), when(one.unix_ms), one.user or one.credential or "-", one.address or "-", what
+
+
+def _grant(one: audit_pb2.AuditRecord) -> str:
+    """Returns "by jane for treatment". Only the end of the detail counts: a caller may choose what stands before it."""
+    if not one.purpose:
+        return ""
+    found = _GRANTED.search(one.detail) if one.kind != "admin" else None
+    return f"{f'by {found[1]} ' if found else ''}for {one.purpose}"

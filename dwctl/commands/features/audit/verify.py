@@ -1,0 +1,131 @@
+"""dwctl audit verify: the offline verifier, on a file or on what the cluster exports."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterable
+from contextlib import closing
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dwctl.commands.features.audit import filters
+from dwctl.commands.features.audit.exports import Format, exported
+from dwctl.files import blaming
+from dwctl.output import Output
+from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.escaping import visible
+from dwd.base.user_files import read_text
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.base.formats.audit.verifier import Summary
+
+Anchored = list[tuple[int, bytes]]
+_KEY_HINT = "give --key what `dwctl audit key` printed, or a file that holds it"
+
+
+def verify(
+    file: Annotated[
+        Path | None, typer.Argument(help="An export or a proof; no cluster is needed. Default: the cluster's trail.")
+    ] = None,
+    key: Annotated[
+        str | None, typer.Option(help="The public key, or its file. A FILE is only verified with it.")
+    ] = None,
+    anchor: Annotated[
+        list[str] | None, typer.Option(help="NUMBER-DIGEST of a root that must be there; repeatable.")
+    ] = None,
+    since: filters.Since = "",
+    until: filters.Until = "",
+    skip_anchors: Annotated[bool, typer.Option("--skip-anchors", help="Do not ask the cluster's anchors.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Verify hashes, chain, roots, signatures and anchors; exit 1 at the first fault, and 5 if an anchor is unread."""
+    sink, anchors, period = output(as_json), _anchors(anchor or ()), filters.conditions(since, until)
+    if file is None:
+        if key == "":
+            raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)
+        pinned = pinned_key(key) if key else None
+        with admin(context) as client:
+            _verify_cluster(client, pinned, anchors, period, sink, ask_anchors=not skip_anchors)
+        return
+    if since or until or skip_anchors:
+        raise InvalidArgument("dwctl.usage", "a file is verified as a whole", hint="give it only --key and --anchor")
+    with closing(_read(file, sink)) as chunks:
+        summary = _checked(chunks, pinned_key(key or ""), anchors, partial=False)
+    sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
+
+
+def pinned_key(text: str) -> bytes:
+    """Reads the value of --key. Raises InvalidArgument."""
+    from dwd.base.formats.audit.verifier import KEY, parse_key
+
+    if not text:
+        raise InvalidArgument("audit.key", "a file cannot vouch for itself, so its key is needed", hint=_KEY_HINT)
+    try:
+        return parse_key(text if KEY.fullmatch(text) else read_text(Path(text)))
+    except (OSError, ValueError):
+        raise InvalidArgument("audit.key", "that is neither a public key nor its file", hint=_KEY_HINT) from None
+
+
+def _verify_cluster(
+    client: AdminClient,
+    key: bytes | None,
+    anchors: Anchored,
+    period: dict[str, Any],
+    sink: Output,
+    *,
+    ask_anchors: bool,
+) -> None:
+    """The anchors are read first, so that the export reaches every root that they hold."""
+    status = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
+    unread: list[str] = []
+    for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():
+        anchors += _anchors(held.roots)
+        unread += [f"{held.anchor}: {held.error}"] if held.error else []
+    with closing(exported(client, period, Format.JSONL, sink)) as pieces:
+        chunks = (piece.data for piece in pieces)
+        summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
+    if unread:
+        message = "\n".join(["the chain is intact, but these anchors did not vouch for it:", *map(visible, unread)])
+        raise Unavailable("audit.anchors_unread", message, hint="mend them, or say --skip-anchors")
+    sink.value(asdict(summary), "\n".join(summary.lines()))
+    if key is None:
+        sink.note("the key is the one that the cluster names; --key pins it")
+    if not status.anchors:
+        sink.note("there is no anchor outside the cluster: `dwctl audit anchor add`")
+
+
+def _checked(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:
+    from dwd.base.formats.audit.verifier import Broken, Verifier
+
+    verifier = Verifier(key, anchors, partial=partial)
+    try:
+        for chunk in chunks:
+            verifier.feed(chunk)
+        return verifier.finish()
+    except Broken as broken:
+        hint = "check that the key is this cluster's; then keep the evidence, and treat it as an incident"
+        raise Corrupt("audit.broken", str(broken), hint=hint, fault=broken.fault.value, line=broken.line) from None
+
+
+def _anchors(names: Iterable[str]) -> Anchored:
+    from dwd.base.formats.audit.verifier import read_anchor
+
+    try:
+        return [read_anchor(name) for name in names]
+    except ValueError as error:
+        raise InvalidArgument("audit.anchor", str(error), hint="give the name of the anchor's object") from None
+
+
+def _read(file: Path, sink: Output) -> Generator[bytes, None, None]:
+    from dwd.base.formats.audit.verifier import read_chunks
+
+    with blaming(file), sink.progress() as progress:
+        task = progress.add_task("verifying", total=file.stat().st_size or None)
+        for chunk in read_chunks(file):
+            yield chunk
+            progress.advance(task, len(chunk))

@@ -1,0 +1,241 @@
+"""Does the work of the backup verbs that need no cluster.
+
+This is the one module of dwctl that imports `dwd.features.backup` (ADR 0059). Import it only inside a verb: it is slow
+to load.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections import Counter
+from collections.abc import AsyncIterator, Coroutine, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
+from pathlib import Path
+from typing import NamedTuple, TypeVar
+
+from dwctl.credentials import now_unix_ms
+from dwctl.output import Output
+from dwctl.tables import table
+from dwctl.text import when
+from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
+from dwd.base.escaping import visible
+from dwd.base.ids import stamp_ms
+from dwd.base.instants import interpretation, restore_point
+from dwd.base.units import counted, format_bytes
+from dwd.features.backup.core.saved import Scope, VersionName
+from dwd.features.backup.maintenance import extraction
+from dwd.features.backup.maintenance.repo_scan import FINDINGS_MAX, RepoScan, incomplete
+from dwd.features.backup.maintenance.volumes import export_volumes, import_volume
+from dwd.features.backup.repository.chain import read_chain
+from dwd.features.backup.repository.identities import new_identity, read_identity
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository, open_repository
+from dwd.features.backup.repository.targets.locations import open_target
+from dwd.features.backup.repository.view import View
+from dwd.features.backup.restore.core.spec import parse_at, time_of
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.private_files import write_private
+
+A = TypeVar("A")
+
+
+def write_identity(file: Path) -> str:
+    """Returns the recipient of a new identity. Raises AlreadyExists, StorageFailed."""
+    if file.is_symlink() or file.exists():
+        raise AlreadyExists("backup.identity_exists", f"{file} exists", hint="name another file: backups may need it")
+    identity = new_identity()
+    write_private(file, identity.text().encode())
+    return identity.recipient
+
+
+def run(work: Coroutine[None, None, A]) -> A:
+    """Does the work on an event loop of its own."""
+    return asyncio.run(work)
+
+
+class Choice(NamedTuple):
+    """Says which objects are meant."""
+
+    backup: str
+    at: str
+    bucket: str
+    prefix: str
+
+
+class Opened:
+    """Works on one repository and prints the result. A method that returns lines returns what was wrong."""
+
+    def __init__(self, location: str, identity: Path, sink: Output) -> None:
+        self._location, self._identity, self._sink = location, identity, sink
+
+    async def list_backups(self) -> list[str]:
+        async with self._reading() as repository:
+            chain, windows = await read_chain(repository), await Reader(repository).windows()
+        backups = [
+            {
+                "backup": b.id,
+                "policy": b.policy,
+                "cut_unix_ms": stamp_ms(b.cut),
+                "versions": b.versions,
+                "object_bytes": b.object_bytes,
+            }
+            for b in chain.manifests
+        ]
+        windows = [one for one in windows if one.first < one.last]
+        spans = [
+            {"policy": w.policy, "from_unix_ms": stamp_ms(w.first), "to_unix_ms": stamp_ms(w.last)} for w in windows
+        ]
+        damage = [error.message for error in chain.damage]
+        rows = (
+            (b.id, b.policy, time_of(b.cut), str(b.versions), format_bytes(b.object_bytes)) for b in chain.manifests
+        )
+        document = {"fingerprint": repository.fingerprint, "backups": backups, "windows": spans, "damage": damage}
+        self._sink.note(f"repository {repository.fingerprint} of cluster {repository.config.owner}")
+        self._sink.table(table("backups", ("backup", "policy", "as of", "versions", "size"), rows), document)
+        for one in windows:
+            self._sink.note(f"{one.policy}: any time from {time_of(one.first)} to {time_of(one.last)} can be restored")
+        return damage
+
+    async def list_objects(self, choice: Choice) -> list[str]:
+        async with self._reading() as repository:
+            async for one in extraction.current_objects(*await self._view(repository, choice)):
+                name, size, modified = one.name, one.content.size, time_of(one.content.modified)
+                document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
+                self._sink.value(document, f"{modified}\t{size}\t{_shown(name)}")
+        return []
+
+    async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
+        count = size = failed = 0
+        troubles, by_disabled_key = [], Counter[str]()
+        async with self._reading() as repository:
+            view, scope = await self._view(repository, choice)
+            extraction.prepare(directory)
+            disabled = await self._disabled_keys(Reader(repository), view, required=skip_disabled_keys)
+            async for one in extraction.current_objects(view, scope):
+                try:
+                    if (key := extraction.named_key_of(one)) in disabled:
+                        by_disabled_key[key] += 1
+                        if skip_disabled_keys:
+                            continue
+                    file = await extraction.extract(view, one, directory)
+                except (Corrupt, PermissionDenied, VersionRefused) as error:
+                    failed += 1
+                    if failed <= FINDINGS_MAX:
+                        troubles.append(f"{_shown(one.name)} was not extracted: {error.message}")
+                    continue
+                count, size = count + 1, size + one.content.size
+                if file.parent == directory / extraction.ODD_KEYS:
+                    self._sink.note(f"{_shown(one.name)} is {file}")
+        fate = "left out" if skip_disabled_keys else "included, as --skip-disabled-keys was not passed"
+        for key, number in by_disabled_key.items():
+            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} under it {fate}")
+        if choice.bucket and not count + failed:
+            message = f"{choice.bucket}/{choice.prefix} held nothing to extract at {time_of(view.stamp)}"
+            raise NotFound("restore.not_in_backup", message, hint="see --objects, or name an earlier time with --at")
+        said = f"extracted {counted(count, 'object')} of {format_bytes(size)} to {directory}"
+        said += f"; {failed} failed" if failed else ""
+        self._sink.value({"objects": count, "bytes": size, "failed": failed, "troubles": troubles}, said)
+        return troubles
+
+    async def verify(self) -> list[str]:
+        async with self._reading() as repository:
+            census = RepoScan(repository)
+            chain = await census.take({})
+            files, size = await census.total(needed=True)
+            with self._sink.progress() as progress:
+                task = progress.add_task("reading", total=size)
+                async for file in census.needed():
+                    await census.check(file)
+                    progress.advance(task, file.size)
+        backups, findings = len(chain.manifests), [*census.findings.values(), *incomplete(chain)]
+        verdict = "FAILED" if findings else "SUCCESSFUL"
+        document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
+        said = f"{verdict}: {counted(backups, 'backup')} in {files} files of {format_bytes(size)}, all read"
+        self._sink.value(document, said)
+        return findings
+
+    async def export(self, to: Path, volume_bytes: int) -> None:
+        labels = []
+        async with self._reading() as repository:
+            async for inventory in export_volumes(repository, to, volume_bytes, made=when(SystemClock().unix_ms())):
+                labels.append(inventory.label)
+                self._sink.note(inventory.label)
+        self._sink.value({"directory": str(to), "volumes": labels}, f"wrote {counted(len(labels), 'volume')} to {to}")
+
+    @asynccontextmanager
+    async def _reading(self) -> AsyncIterator[Repository]:
+        """Says if a prune may have run meanwhile. A reader writes nothing, so no prune can know of it."""
+        async with _repository(self._location, self._identity) as repository:
+            generation = repository.config.generation
+
+            async def note_prune() -> None:
+                with suppress(DwError):
+                    if (await repository.reload()).generation != generation:
+                        self._sink.note(
+                            "the repository was pruned or changed meanwhile; if files were missing, begin again"
+                        )
+
+            try:
+                yield repository
+            except Corrupt:
+                await note_prune()
+                raise
+            await note_prune()
+
+    async def _disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
+        try:
+            return await extraction.disabled_keys(reader, view)
+        except (Corrupt, NotFound, VersionRefused) as error:
+            if required:
+                raise
+            self._sink.note(f"it is not known which named keys are disabled: {error.message}")
+            return set()
+
+    async def _view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
+        reader, scope = Reader(repository), Scope(bucket=choice.bucket, prefix=choice.prefix)
+        if choice.backup:
+            view = await reader.view(await reader.manifest(choice.backup))
+        else:
+            point = restore_point(choice.at, now_unix_ms())
+            if note := interpretation("--at", choice.at, point):
+                self._sink.note(note)
+            view = await reader.view_at(parse_at(point), scope=scope if choice.bucket else None)
+        self._sink.note(f"as of {time_of(view.stamp)}, from {view.manifest.id} of policy {view.manifest.policy}")
+        return view, scope
+
+
+async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink: Output) -> None:
+    """Verifies the volumes, and copies them unless `to` is empty. Raises Corrupt, which names the volume."""
+    labels: list[str] = []
+    lacking: list[int] = []
+    async with open_target(to) if to else nullcontext() as target:
+        for volume in volumes:
+            try:
+                async with _repository(str(volume), identity) as repository:
+                    inventory, lacking = await import_volume(repository, target)
+            except Corrupt as error:
+                raise Corrupt(error.code, f"{volume}: {error.message}", hint="use another copy of it") from error
+            labels.append(inventory.label)
+            sink.note(f"verified {inventory.label}")
+    said = f"{to} still lacks the volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
+    document = {"verified": labels, "lacking": lacking, "complete": bool(to) and not lacking}
+    sink.value(document, said if to else f"verified {counted(len(labels), 'volume')}")
+
+
+@asynccontextmanager
+async def _repository(location: str, identity: Path) -> AsyncIterator[Repository]:
+    async with open_target(location) as target:
+        try:
+            repository = await open_repository(target, read_identity(identity), scratch=Path(tempfile.gettempdir()))
+        except NotFound as error:
+            if error.code != "repository.none":
+                raise
+            hint = "give the location of a whole repository, not its name; a volume is like tapes/volume-0001"
+            raise NotFound(error.code, f"there is no repository or volume at {location}", hint=hint) from error
+        yield repository
+
+
+def _shown(name: VersionName) -> str:
+    """Returns a name without the characters that would steer a terminal."""
+    return visible(f"{name.bucket}/{name.key}")

@@ -1,0 +1,97 @@
+"""dwctl compliance evidence and verify: the package that an assessor gets, and its verification without a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import IO, Annotated, Any
+
+import typer
+
+from dwctl.commands.features.audit.verify import pinned_key
+from dwctl.commands.features.compliance.period import FromOption, ToOption, period
+from dwctl.files import blaming, replacing
+from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwctl.text import when
+from dwd.base.errors import Corrupt
+from dwd.base.escaping import shell_word
+from dwd.base.formats.compliance import Framework
+from dwd.base.formats.signed_reports import signature_of
+from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
+
+app = typer.Typer()
+REPORT_BYTES_MAX = 32 * MIB
+
+
+@app.command(epilog="Example: dwctl compliance evidence evidence.zip --from 2026-01-01 --to 2026-06-30")
+def evidence(
+    file: Annotated[Path, typer.Argument(help="The zip file to write.")],
+    since: FromOption = "",
+    until: ToOption = "",
+    framework: Annotated[
+        list[Framework] | None, typer.Option(help="Report on this framework only; repeatable.")
+    ] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Write a signed package of the audit trail, the reports and all other evidence of a period."""
+    sink, times, size = output(as_json), period(since, until), 0
+    with admin(context) as client, blaming(file), replacing(file, mode=0o600) as stream, sink.progress() as progress:
+        request = client.attestation_pb.ExportEvidenceRequest(frameworks=framework, **times)
+        task = progress.add_task(file.name, total=None)
+        for piece in client.stream(client.attestation.ExportEvidence, request, seconds=DAY_SECONDS):
+            size += stream.write(piece.data)
+            progress.update(task, completed=size)
+    sink.value({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
+    sink.note(
+        f"`dwctl compliance verify {shell_word(file)} --key KEY` verifies it; hand over `dwctl audit key` another way"
+    )
+
+
+@app.command(epilog="Example: dwctl compliance verify evidence.zip --key audit.key")
+def verify(
+    file: Annotated[Path, typer.Argument(help="An evidence package, or a signed report in any format.")],
+    key: Annotated[str, typer.Option(help="What `dwctl audit key` shows, or a file of it. Never take it from FILE.")],
+    as_json: JsonFlag = False,
+) -> None:
+    """Verify an evidence package or a report against a public key. No cluster is needed."""
+    public = pinned_key(key)
+    with blaming(file), file.open("rb") as stream:
+        is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
+        stream.seek(0)
+        document, lines = _package(stream, public) if is_package else _report(stream, public)
+    output(as_json).value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by that key", *lines]))
+
+
+def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
+    from dwd.base.formats import evidence_packages
+    from dwd.base.formats.audit import verifier
+    from dwd.base.signatures import is_signed
+
+    told: list[str] = []
+
+    def trail(chunks: Iterator[bytes]) -> None:
+        try:
+            told.extend(verifier.verify(chunks, key).lines())
+        except verifier.Broken as broken:
+            raise Corrupt("evidence.trail", f"the audit trail is broken: {broken}", hint="do not rely on it") from None
+
+    manifest = evidence_packages.verify(stream, partial(is_signed, key), trail)
+    origin, times, count = manifest["origin"], manifest["period"], len(manifest["members"])
+    lines = [
+        f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
+        f"made at {when(origin['made_unix_ms'])} for {origin['by']}",
+        *(f"trail: {line}" for line in told),
+    ]
+    return {"origin": origin, "period": times, "members": count}, lines
+
+
+def _report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
+    from dwd.base.signatures import is_signed
+
+    content = stream.read(REPORT_BYTES_MAX)
+    if stream.read(1) or not is_signed(key, *signature_of(content)):
+        hint = "do not rely on it; check the key, and ask for the report again"
+        raise Corrupt("evidence.signature", "the report was altered, or another key signed it", hint=hint)
+    return {}, []

@@ -1,0 +1,19 @@
+"""Gathers the verbs of `dwctl compliance`."""
+
+from __future__ import annotations
+
+import typer
+
+from dwctl.commands.features.compliance import classes, controls, crypto, disposal, evidence, frameworks, people, review
+
+app = typer.Typer(no_args_is_help=True)
+app.add_typer(frameworks.app)
+app.add_typer(people.keys, name="key")
+app.add_typer(people.grants, name="grant")
+app.add_typer(people.glass, name="break-glass")
+app.add_typer(classes.app)
+app.add_typer(disposal.app)
+app.add_typer(crypto.app)
+app.add_typer(controls.app)
+app.add_typer(evidence.app)
+app.add_typer(review.app, name="review", help="Who has access: list, open, attest, expire, cancel, history.")

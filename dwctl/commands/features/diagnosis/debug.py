@@ -1,0 +1,132 @@
+"""dwctl debug: a support bundle, and the speed of each part where it runs."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.context import NodeEntry
+from dwctl.diagnosis import perf_page
+from dwctl.session import ContextOption, JsonFlag, admin, cluster_status, output
+from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.exits import Exit
+from dwd.base.quantities import parse_bytes
+from dwd.base.short_ids import chosen_id
+from dwd.base.units import KIB, counted, format_bytes, natural
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwctl.diagnosis.archive import Archive
+
+app = typer.Typer(no_args_is_help=True)
+
+BUNDLE_BYTES_MIN = 64 * KIB
+MISSING_SHOWN_MAX = 12
+MEASURE_SECONDS = 35.0
+NodesOption = Annotated[list[str] | None, typer.Option("--node", help="Only this node (name or id); may be repeated.")]
+
+
+class Part(StrEnum):
+    DISK = "disk"
+    NETWORK = "network"
+    CODEC = "codec"
+    COMMIT = "commit"
+
+
+@app.command(epilog="Example: dwctl debug bundle; dwctl debug bundle n3.tar.gz --node n3")
+def bundle(
+    file: Annotated[Path | None, typer.Argument(help="The file to make; default: dwd-bundle-TIME.tar.gz.")] = None,
+    nodes: NodesOption = None,
+    max_size: Annotated[str, typer.Option(help="The most that it may hold, before compression.")] = "128MiB",
+    redact: Annotated[bool, typer.Option("--redact/--no-redact", help="Take out what looks like a secret.")] = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Collect status, logs, metrics and stacks of all nodes in one file. What could not be had is listed."""
+    from dwctl.diagnosis.archive import new_archive
+    from dwctl.diagnosis.collector import Collector
+
+    sink, bytes_max = output(as_json), parse_bytes(max_size)
+    if bytes_max < BUNDLE_BYTES_MIN:
+        raise InvalidArgument("bundle.too_small", f"nothing fits into {max_size}", hint="allow 64KiB or more")
+    path = file or Path(time.strftime("dwd-bundle-%Y%m%d-%H%M%S.tar.gz", time.gmtime()))
+    with admin(context) as client:
+        chosen = _chosen(client, nodes)
+        with new_archive(path, bytes_max=bytes_max, redacting=redact) as archive, sink.progress(unit="pieces") as bar:
+            task = bar.add_task("collecting", total=None)
+            Collector(client, archive).collect(
+                chosen, lambda done, total: bar.update(task, completed=done, total=total)
+            )
+    document = {"file": str(path), "bytes": path.stat().st_size} | archive.manifest()
+    sink.value(document, _written(path, archive, len(chosen), redacted=redact))
+
+
+def _written(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:
+    care = f"{counted(archive.secrets, 'secret')} redacted" if redacted else "secrets are NOT redacted"
+    size = format_bytes(path.stat().st_size)
+    lines = [f"wrote {path} ({size})", f"{counted(len(archive.pieces), 'piece')} of {counted(nodes, 'node')}; {care}"]
+    folders: dict[tuple[str, str], list[str]] = {}
+    for name, why in sorted(archive.missing.items()):
+        folders.setdefault((name.rpartition("/")[0], why), []).append(name)
+    for (folder, why), names in list(folders.items())[:MISSING_SHOWN_MAX]:
+        lines.append(f"missing: {names[0] if len(names) == 1 else f'{len(names)} pieces in {folder}/'}: {why}")
+    if len(folders) > MISSING_SHOWN_MAX:
+        lines.append("more is missing: README.txt in the bundle lists it")
+    return "\n".join(lines)
+
+
+@app.command(epilog="Example: dwctl debug perf; dwctl debug perf --node n2 --only disk")
+def perf(
+    nodes: NodesOption = None,
+    only: Annotated[list[Part] | None, typer.Option(help="Only this part; may be repeated.")] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Measure disk, network, codec and commit on each node, beside what is normal.
+
+    It loads one node at a time, for a few seconds. Exits 1 if something could not be measured.
+    """
+    sink = output(as_json)
+    found: list[perf_page.Measured] = []
+    with admin(context) as client, sink.progress(unit="parts") as bar:
+        work = [(node, part) for node in _chosen(client, nodes) for part in Part if not only or part in only]
+        task = bar.add_task("", total=len(work))
+        for node, part in work:
+            bar.update(task, description=f"{part} of {node.name}", completed=len(found))
+            found.append(_measured(client, node, part))
+    sink.table(perf_page.figures(found, short=sink.on_terminal), perf_page.document(found))
+    for remark in perf_page.remarks(found):
+        sink.note(remark)
+    if any(one.reply.failures for one in found):
+        raise typer.Exit(Exit.FAILED)
+
+
+def _measured(client: AdminClient, node: NodeEntry, part: Part) -> perf_page.Measured:
+    request = client.diagnosis_pb.MeasurePartRequest(node=node.id, part=part)
+    try:
+        reply = client.ask(client.diagnosis.MeasurePart, request, seconds=MEASURE_SECONDS)
+    except PermissionDenied:
+        raise
+    except DwError as error:
+        reply = client.diagnosis_pb.MeasurePartReply(failures=[error.message])
+    return perf_page.Measured(node=node.name, part=part, reply=reply)
+
+
+def _chosen(client: AdminClient, wanted: Sequence[str] | None) -> list[NodeEntry]:
+    """Returns the nodes by name. Where the cluster cannot list them, the context does. Raises NotFound."""
+    try:
+        told = cluster_status(client).nodes
+        known = [NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in told]
+    except (Unavailable, DeadlineExceeded):
+        known = [node for node in (client.cluster.nodes if client.cluster else ()) if node.id]
+        if not known:
+            raise
+    ids = {node.name: node.id for node in known}
+    names = {node.id: node.name for node in known}
+    picked = {ids.get(one) or chosen_id(one, names, what="node", see="dwctl node list") for one in wanted or ()}
+    return sorted((node for node in known if not wanted or node.id in picked), key=lambda node: natural(node.name))

@@ -1,0 +1,90 @@
+"""dwctl top: what the cluster is doing now."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.live_view import follow
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwctl.output import Output
+    from dwctl.top.view import View
+    from dwd.pb.admin.v1 import diagnosis_pb2
+
+EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --since 3h; dwctl top --once --interval 10 --json"
+INTERVAL_SECONDS = 2.0
+OVERVIEW_SECONDS = 6.0
+"""A node that takes longer is given up for another."""
+
+
+def top(
+    interval: Annotated[
+        float, typer.Option(min=0.2, max=3600, help="Seconds between two looks; rates are means over them.")
+    ] = INTERVAL_SECONDS,
+    wanted: Annotated[str, typer.Option("--filter", help="Show only the rows that hold this text.")] = "",
+    once: Annotated[bool, typer.Option("--once", help="Print one picture and end, as in a pipe.")] = False,
+    since: Annotated[str, typer.Option(help="Sum up the history since then, like 3h or 7d, and end.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Watch nodes, shards, traffic, healing, jobs, alerts and events. Press ? for the keys."""
+    from dwctl.top import live
+    from dwctl.top.view import View
+
+    sink, view = output(as_json), View(wanted=wanted)
+    if since:
+        _print_past(sink, context, view, since)
+    elif once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
+        _print_once(sink, context, view, interval)
+    else:
+        live.run(follow(lambda: admin(context), _overview, seconds=interval), view, interval)
+
+
+def _overview(client: AdminClient) -> diagnosis_pb2.Overview:
+    return client.ask(client.diagnosis.GetOverview, client.diagnosis_pb.GetOverviewRequest(), seconds=OVERVIEW_SECONDS)
+
+
+def _print_past(sink: Output, context: str | None, view: View, since: str) -> None:
+    from dwctl.commands.features.metrics.verbs import note_unreachable, seconds_since
+    from dwctl.terminal import width_of
+    from dwctl.top import past
+    from dwctl.top.page import below
+    from dwctl.top.panels import as_table
+
+    seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
+    with admin(context) as client:
+        found = past.ask(client, seconds, width)
+    panels = past.panels(found)
+    if sink.on_terminal:
+        sink.lines(below(list(past.head(found, width)), panels, view, width))
+    else:
+        sink.page([past.title(found)], [as_table(panel, view.rows(panel)) for panel in panels], found.document())
+    note_unreachable(sink, found.whole)
+
+
+def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
+    from dwctl.terminal import width_of
+    from dwctl.top.head import sentences
+    from dwctl.top.live import picture_of
+    from dwctl.top.page import still
+    from dwctl.top.panels import as_table
+    from dwctl.top.rates import Rates
+
+    rates = Rates()
+    with admin(context) as client:
+        rates.take(_overview(client))
+        time.sleep(interval)
+        picture = picture_of(_overview(client), rates)
+    if sink.on_terminal:
+        sink.lines(still(picture, view, width_of(sys.stdout)))
+        return
+    tables = [as_table(panel, view.rows(panel)) for panel in picture.panels]
+    document = as_document(picture.found) | {"traffic": rates.document()}
+    sink.page(sentences(picture.found, rates), tables, document)

@@ -1,0 +1,316 @@
+"""dwctl drill: rehearsing disasters, and the reports of that."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from enum import StrEnum
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from dwctl.files import blaming
+from dwctl.invocation import Form
+from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, follow_job, job_arguments, run_job, start_job
+from dwctl.output import confirm, print_exact
+from dwctl.plans import PLAN_SECONDS, plan_lines
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
+from dwd.base.formats.signed_reports import FORMS, signature_of
+from dwd.base.quantities import parse_duration
+from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.base.user_files import read_bytes, read_keys
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+
+app = typer.Typer(no_args_is_help=True)
+KIND = "drill.run"
+ScenarioArgument = Annotated[str, typer.Argument(help="One of those in `dwctl drill list`.")]
+RepoOption = Annotated[str, typer.Option(help="The repository to restore from; needed where there are several.")]
+PolicyOption = Annotated[str, typer.Option(help="The policy whose backups are restored.")]
+NodeOption = Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch one.")]
+RegionOption = Annotated[str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")]
+RtoOption = Annotated[str, typer.Option(help="The longest recovery that passes, like 15m.")]
+RpoOption = Annotated[str, typer.Option(help="The longest span of lost writes that passes, like 30s.")]
+TimeoutOption = Annotated[str, typer.Option(help="When the drill is given up, like 2h.")]
+OutOption = Annotated[
+    list[Path] | None, typer.Option("--out", help="Write the signed report to a .json, .html or .pdf file; repeatable.")
+]
+_RUN_COLUMNS = (
+    "drill",
+    Column(name="began", rank=1),
+    Column(name="on", rank=2),
+    Column(name="result", is_state=True),
+    Column(name="rto", is_number=True),
+    Column(name="rpo", is_number=True),
+)
+
+
+class Switch(StrEnum):
+    ON = "on"
+    OFF = "off"
+
+
+@app.command("list", epilog="Example: dwctl drill list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the scenarios with their newest results and their schedules."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
+    columns = ("scenario", *_RUN_COLUMNS, Column(name="next", rank=3), Column(name="does", rank=4))
+    never = ("-",) * len(_RUN_COLUMNS)
+    rows = (
+        (one["name"], *(_row(one["runs"][-1]) if one["runs"] else never), when(one["due_unix_ms"]), one["does"])
+        for one in found["scenarios"]
+    )
+    sink.table(table("drills", columns, rows), found)
+    for line in (
+        *(f"{one['name']} was not started when due: {one['trouble']}" for one in found["scenarios"] if one["trouble"]),
+        *(f"running: {job}" for job in found["running"]),
+        *(f"injected: {what}" for what in found["injected"]),
+        _canaries(found["canaries"]),
+        *([f"signer: {found['signer']}"] if found["signer"] else []),
+    ):
+        sink.note(line)
+
+
+@app.command(epilog="Example: dwctl drill run full-restore --rto 30m --out restore.pdf")
+def run(
+    scenario: ScenarioArgument,
+    repo: RepoOption = "",
+    policy: PolicyOption = "",
+    at: Annotated[str, typer.Option(help="point-in-time: the moment; default: the newest that is archived.")] = "",
+    identity: Annotated[Path | None, typer.Option(help="key-loss: the file of the escrow identity.")] = None,
+    node: NodeOption = "",
+    region: RegionOption = "",
+    rto: RtoOption = "",
+    rpo: RpoOption = "",
+    timeout: TimeoutOption = "",
+    out: OutOption = None,
+    dry_run: DryRunFlag = False,
+    force: ForceFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run a drill and print its report; exit 1 unless it passes. Only --node and --region act on the real cluster."""
+    arguments = _given(scenario=scenario, repo=repo, policy=policy, at=at, node=node, region=region)
+    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
+    if not dry_run and (scenario == "key-loss") != (identity is not None):
+        raise InvalidArgument("drill.arguments", "key-loss needs --identity FILE, and no other scenario takes it")
+    if out and not wait:
+        raise InvalidArgument("drill.arguments", "--out needs the drill's end", hint="use `dwctl drill report` later")
+    files = _files(out)
+    with blaming(str(identity), code="drill.file"):
+        secret = read_keys(identity, required=True) if identity else None
+    with admin(context) as client:
+        if dry_run:
+            run_job(client, KIND, arguments, dry_run=True, force=force, as_json=as_json)
+            return
+        agreed = _agree(client, arguments, "go on?", yes=yes, force=force, as_json=as_json)
+        job = start_job(client, KIND, arguments, force=force, as_json=as_json, agreed="" if yes else agreed)
+        if secret is not None:
+            request = client.drills_pb.LendDrillIdentityRequest(job=job, identity=secret)
+            client.change(client.drills.LendDrillIdentity, request)
+        if not wait:
+            output(as_json).value({"job": job}, job)
+            return
+        ended = follow_job(client, job, as_json=as_json)
+        _show(client, job, files, as_json=as_json)
+    if ended.state != "done":
+        raise typer.Exit(1)
+
+
+@app.command(epilog="Example: dwctl drill schedule full-restore '0 3 * * 0' --zone Europe/Berlin")
+def schedule(
+    scenario: ScenarioArgument,
+    cron: Annotated[str, typer.Argument(help="daily, weekly, monthly, five fields of cron, or off.")],
+    zone: Annotated[str, typer.Option(help="The time zone.")] = "UTC",
+    window: Annotated[str, typer.Option(help="Leave out a run that cannot begin so soon.")] = "2h",
+    repo: RepoOption = "",
+    policy: PolicyOption = "",
+    node: NodeOption = "",
+    region: RegionOption = "",
+    rto: RtoOption = "",
+    rpo: RpoOption = "",
+    timeout: TimeoutOption = "",
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Have a scenario run by the clock. The safety checks are made anew before each run."""
+    arguments = _given(scenario=scenario, repo=repo, policy=policy, node=node, region=region)
+    arguments = job_arguments(KIND, arguments | _given(rto=rto, rpo=rpo, timeout=timeout), output(as_json))
+    with admin(context) as client:
+        request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
+        if cron != "off":
+            request.cron, request.window_seconds = cron, _bounded(window)
+            _agree(client, arguments, "run it unattended?", yes=yes, force=False, as_json=as_json)
+        found = client.change(client.drills.ScheduleDrill, request)
+    said = f"runs next at {when(found.due_unix_ms)}" if found.cron else "is not scheduled"
+    output(as_json).value(as_document(found), f"{scenario} {said}")
+
+
+@app.command(epilog="Example: dwctl drill report j142 --out j142.pdf")
+def report(
+    drill: Annotated[str, typer.Argument(help="A drill's job, or a scenario for its newest report.")],
+    out: OutOption = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show a report, and write it as signed files."""
+    with admin(context) as client:
+        _show(client, drill, _files(out), as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl drill check j142.pdf --signer 5f0c...")
+def check(
+    file: Annotated[Path, typer.Argument(help="A report in any format.")],
+    signer: Annotated[str, typer.Option(help="The key that `dwctl drill list` shows. Never take it from the report.")],
+    as_json: JsonFlag = False,
+) -> None:
+    """Check the signature of a report. No cluster is needed."""
+    from dwd.base.signatures import is_signed
+
+    if not re.fullmatch("[0-9a-fA-F]{64}", signer):
+        raise InvalidArgument("drill.signer", "a signer has 64 hex digits", hint="see `dwctl drill list`")
+    with blaming(file, code="drill.file"):
+        content = read_bytes(file)
+    if not is_signed(bytes.fromhex(signer), *signature_of(content)):
+        message = f"{file} was altered, or another key signed it"
+        raise Corrupt("drill.signature", message, hint="fetch it anew: `dwctl drill report`")
+    output(as_json).value({"file": str(file), "signer": signer}, f"intact: {file} is signed by that key")
+
+
+@app.command(epilog="Example: dwctl drill compare full-restore --last 5")
+def compare(
+    scenario: ScenarioArgument,
+    last: Annotated[int, typer.Option(min=1, help="How many runs are shown.")] = 12,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Compare the runs of a scenario. Each RTO is held against the one before it on the same kind of cluster."""
+    with admin(context) as client:
+        found = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
+    runs = [as_document(one) for one in found.scenarios[0].runs]
+    earlier: dict[tuple[bool, str], float] = {}
+    for one in runs:
+        before, now = earlier.get(alike := (one["live"], one["repo"])), one["rto_seconds"]
+        one["rto_change"] = now / before - 1 if now and before else None
+        earlier[alike] = now or before or 0.0
+    rows = ((*_row(one), "-" if one["rto_change"] is None else f"{one['rto_change']:+.0%}") for one in runs[-last:])
+    columns = (*_RUN_COLUMNS, Column(name="rto change", is_number=True))
+    output(as_json).table(table("runs", columns, rows), {"runs": runs[-last:]})
+
+
+@app.command(epilog="Example: dwctl drill stop --all")
+def stop(
+    drill: Annotated[str, typer.Argument(help="A drill's job.")] = "",
+    everything: Annotated[bool, typer.Option("--all", help="Stop every drill.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Stop drills and undo what they injected, without a question; exit 6 while something is still being undone."""
+    if bool(drill) == everything:
+        raise InvalidArgument("drill.arguments", "name a drill, or say --all", hint="see `dwctl drill list`")
+    with admin(context) as client:
+        found = client.change(client.drills.StopDrills, client.drills_pb.StopDrillsRequest(job=drill))
+    if found.injected:
+        message = f"stopped, but this is still being undone: {'; '.join(found.injected)}"
+        raise OutcomeUnknown("drill.undoing", message, hint="it goes on by itself: `dwctl drill list`")
+    said = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill runs"
+    output(as_json).value(as_document(found), f"{said}; nothing injected stays")
+
+
+@app.command(epilog="Example: dwctl drill canary on --every 10s")
+def canary(
+    switch: Annotated[Switch, typer.Argument(help="on or off.")],
+    every: Annotated[str, typer.Option(help="The time between writes; an RPO is as exact as this.")] = "10s",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Write objects of known content to the bucket dwd-canary, continuously. Restores are judged by them."""
+    with admin(context) as client:
+        request = client.drills_pb.SetCanariesRequest(every_seconds=_bounded(every) if switch is Switch.ON else 0)
+        found = as_document(client.change(client.drills.SetCanaries, request))
+    output(as_json).value(found, _canaries(found))
+
+
+def _agree(
+    client: AdminClient, arguments: Mapping[str, str], question: str, *, yes: bool, force: bool, as_json: bool
+) -> str:
+    """Shows the scope and asks. Returns the plan's hash."""
+    request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
+    plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
+    for line in plan_lines(plan):
+        (output(as_json) if yes else output(as_json).for_question()).note(line)
+    confirm(f"{arguments.get('scenario')}: {question}", yes=yes)
+    return str(plan.hash)
+
+
+def _show(client: AdminClient, drill: str, files: Mapping[Path, str], *, as_json: bool) -> None:
+    request = client.drills_pb.GetDrillReportRequest
+    found = client.ask(client.drills.GetDrillReport, request(drill=drill))
+    sink, report = output(as_json), json.loads(found.content)
+    if sink.form is Form.JSON:
+        print_exact(found.content.decode().rstrip())  # it is signed as it stands
+    else:
+        sink.value(report, "" if as_json else "\n".join(_lines(report)))
+    for path, form in files.items():
+        try:
+            path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=found.job, format=form)).content)
+        except OSError as error:
+            hint = f"name another: `dwctl drill report {found.job} --out FILE`"
+            raise InvalidArgument("drill.file", f"cannot write {path}: {error.strerror}", hint=hint) from error
+        output(as_json).note(f"wrote {path}")
+
+
+def _lines(found: Mapping[str, Any]) -> Iterator[str]:
+    where = "the live cluster" if found["live"] else "a scratch cluster"
+    yield f"{found['job']}  {found['scenario']} on {where}: {found['result'].upper()}"
+    for event in found["timeline"]:
+        yield f"{(event['unix_ms'] - found['began_unix_ms']) / 1000:7.1f} s  {event['text']}"
+    for one in found["proof"]:
+        yield f"{'passed' if one['holds'] else 'FAILED':>9}  {one['claim']}: {one['evidence']}"
+    for name, field in (("RTO", "rto"), ("RTO", "client_rto"), ("RPO", "rpo")):
+        if figure := found.get(field):
+            how = f": {figure['basis']}" if field == "client_rto" else ""
+            yield f"{name:>9}  {_span(figure['seconds'])} (objective {_span(figure['objective_seconds'])}){how}"
+    yield from (f"{'why':>9}  {text}" for text in found["failures"])
+
+
+def _row(one: Mapping[str, Any]) -> tuple[str, ...]:
+    figures = _span(one["rto_seconds"]), _span(one["rpo_seconds"])
+    return one["job"], when(one["began_unix_ms"]), "live" if one["live"] else "scratch", one["result"], *figures
+
+
+def _canaries(found: Mapping[str, Any]) -> str:
+    if not found["every_seconds"]:
+        return "canaries are off"
+    late = f"; OVERDUE since {when(found['last_unix_ms'])}: see `dwctl worker list`" if found["overdue"] else ""
+    return f"a canary is written every {_span(found['every_seconds'])}; {found['written']:,} so far{late}"
+
+
+def _span(seconds: float | None) -> str:
+    return "-" if seconds is None else format_duration(seconds) if seconds else "0 s"
+
+
+def _bounded(duration: str) -> int:
+    return min(parse_duration(duration), 366 * DAY_SECONDS)
+
+
+def _given(**arguments: str) -> dict[str, str]:
+    return {name: value for name, value in arguments.items() if value}
+
+
+def _files(paths: list[Path] | None) -> dict[Path, str]:
+    files = {path: path.suffix[1:].lower() for path in paths or ()}
+    if not set(files.values()) <= FORMS.keys():
+        raise InvalidArgument("drill.format", "the name of a report ends in .json, .html or .pdf")
+    return files

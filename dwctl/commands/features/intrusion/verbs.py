@@ -1,0 +1,16 @@
+"""dwctl security: gathers its verbs."""
+
+from __future__ import annotations
+
+import typer
+
+from dwctl.commands.features.audit import siem
+from dwctl.commands.features.intrusion import allow, attacks
+from dwctl.commands.features.vulnerabilities import advisories, scan
+
+app = typer.Typer(no_args_is_help=True)
+app.add_typer(attacks.app)
+app.add_typer(allow.app, name="allow", help="Who is left alone by the detectors: list, add, remove.")
+app.add_typer(scan.app)
+app.add_typer(advisories.app, name="advisories")
+app.add_typer(siem.app, name="siem", help="Send the audit trail to Splunk, Elastic or syslog.")

@@ -1,0 +1,52 @@
+"""The page of `dwctl metrics graph`: a title, the plot, and a legend with figures."""
+
+from __future__ import annotations
+
+from statistics import fmean
+from typing import TYPE_CHECKING
+
+from dwctl.commands.features.metrics.figures import figure, reading, series_name, values_of
+from dwctl.commands.features.metrics.plot import Curve, plot
+from dwctl.tables import Line
+from dwctl.top.lines import cut, spread, width_of_text
+from dwd.base.units import natural
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import metrics_pb2
+
+STYLES = ("cyan", "yellow", "magenta", "green", "red", "bold")
+FIGURE_CHARS = 12
+ROWS_APART = 7
+"""The height of each plot, where series are drawn one below the other."""
+
+
+def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:
+    """Draws the series with the highest peaks. Without colours each gets a plot of its own."""
+    result, times = reply.results[0], (reply.start_unix_ms, reply.end_unix_ms)
+    highest = sorted(result.series, key=lambda one: -max(point.value for point in one.points))[: len(STYLES)]
+    shown = sorted(highest, key=lambda one: natural(series_name(one.labels)))
+    names = [series_name(one.labels) for one in shown]
+    curves = [Curve(values=values_of(one, reply), style=style) for one, style in zip(shown, STYLES, strict=False)]
+    title: Line = [(result.query.metric, "bold"), (f"  {reading(result.query, reply.step_seconds)} ", "dim")]
+    lines = [spread(title, [("UTC", "dim")], width), []]
+    if coloured or len(curves) == 1:
+        lines += [*plot(curves, result.unit, times, width=width, rows=rows), []]
+    else:
+        for name, curve in zip(names, curves, strict=True):
+            lines += [[(name, "")], *plot([curve], result.unit, times, width=width, rows=min(rows, ROWS_APART)), []]
+    lines += _legend(names, curves, result.unit, width)
+    if hidden := len(result.series) - len(shown):
+        lines.append([(f"and {hidden} lower series: choose with --where", "dim")])
+    return [cut(line, width) for line in lines]
+
+
+def _legend(names: list[str], curves: list[Curve], unit: str, width: int) -> list[Line]:
+    left = min(max(map(width_of_text, names)) + 3, width // 2)
+    heads = ("last", "max", "mean", "min")[: max(1, (width - left) // FIGURE_CHARS)]
+    lines: list[Line] = [[(" " * left + "".join(head.rjust(FIGURE_CHARS) for head in heads), "dim")]]
+    for name, curve in zip(names, curves, strict=True):
+        known = [value for value in curve.values if value is not None]
+        figures = (curve.values[-1], max(known), fmean(known), min(known))[: len(heads)]
+        texts = "".join(("-" if value is None else figure(value, unit)).rjust(FIGURE_CHARS) for value in figures)
+        lines.append([*spread([("━━ ", curve.style), (name, "")], [], left), (texts, "")])
+    return lines

@@ -1,0 +1,205 @@
+"""dwctl metrics: list, query, graph."""
+
+from __future__ import annotations
+
+import re
+import sys
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.features.metrics.figures import exact, figure, step_for
+from dwctl.credentials import now_unix_ms
+from dwctl.output import Output, print_line
+from dwctl.session import STATUS_SECONDS, ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, Table, table
+from dwctl.terminal import has_colours, width_of
+from dwctl.text import when
+from dwd.base.errors import InvalidArgument
+from dwd.base.instants import parse_since
+from dwd.base.quantities import parse_duration
+from dwd.base.units import first_few
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import metrics_pb2
+
+app = typer.Typer()
+
+DAYS_MAX = 400
+TABLE_POINTS = 30
+AXIS_CHARS = 12
+_MATCHER = re.compile(r"(\w+)(=~|!~|!=|=)(.*)", re.DOTALL)
+_PERCENTILE = re.compile(r"p(\d{1,2}(?:\.\d+)?)")
+
+MetricArgument = Annotated[str, typer.Argument(help="The metric, like gateway.requests.")]
+ReadOption = Annotated[
+    str,
+    typer.Option(
+        help="Of a gauge: value, min, mean, max. Of a counter: rate, increase. "
+        "Of a histogram: p99, another percentile, mean, rate, increase. The first is the default."
+    ),
+]
+WhereOption = Annotated[
+    list[str] | None, typer.Option(help="Only series like node=n1, status!=200 or status=~5..; repeatable.")
+]
+ByOption = Annotated[list[str] | None, typer.Option(help="A series for each value of this label; repeatable.")]
+CombineOption = Annotated[str, typer.Option(help="How the other series become one: sum, max, min or mean.")]
+WindowOption = Annotated[str, typer.Option(help="The time that each point sums up, like 5m; default: the step.")]
+StepOption = Annotated[str, typer.Option(help="The time between two points, like 1m.")]
+UntilOption = Annotated[str, typer.Option(help="End then, like 2h or 2026-03-01T22:00Z.")]
+
+
+@app.command("list", epilog="Example: dwctl metrics list; dwctl metrics list raft")
+def list_(
+    text: Annotated[str, typer.Argument(help="Only metrics with this in their name or meaning.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the metrics that the nodes record."""
+    with admin(context) as client:
+        found = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
+    columns = ("metric", Column(name="kind", rank=1), Column(name="unit", rank=3), Column(name="labels", rank=2))
+    rows = ((m.name, m.kind, m.unit, " ".join(m.labels) or "-", m.description) for m in found.metrics)
+    output(as_json).table(table("metrics", (*columns, "meaning"), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl metrics query gateway.requests --by status --window 5m")
+def query(
+    metric: MetricArgument,
+    read: ReadOption = "",
+    where: WhereOption = None,
+    by: ByOption = None,
+    combine: CombineOption = "sum",
+    window: WindowOption = "",
+    since: Annotated[str, typer.Option(help="Points from then on, like 3h; default: only the last.")] = "",
+    until: UntilOption = "",
+    step: StepOption = "",
+    promql: Annotated[bool, typer.Option("--promql", help="Print how to ask Prometheus the same.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show the values of a metric, from the history of all nodes."""
+    sink, span = output(as_json), _span(since, until, step, TABLE_POINTS)
+    with admin(context) as client:
+        found = _ask(client, _query(client, metric, read, where, by, combine, window), span)
+    if promql:
+        sink.value(as_document(found), found.results[0].promql)
+        return
+    sink.table(_values(found, for_people=sink.on_terminal), as_document(found))
+    if where and not found.results[0].series:
+        sink.note("no series fits --where: --by LABEL shows the values that a label has")
+    note_unreachable(sink, found)
+
+
+@app.command(epilog="Example: dwctl metrics graph gateway.request.duration --by node --since 3h")
+def graph(
+    metric: MetricArgument,
+    read: ReadOption = "",
+    where: WhereOption = None,
+    by: ByOption = None,
+    combine: CombineOption = "sum",
+    window: WindowOption = "",
+    since: Annotated[str, typer.Option(help="Begin then, like 3h, 30d or 2026-03-01.")] = "1h",
+    until: UntilOption = "",
+    step: StepOption = "",
+    height: Annotated[int, typer.Option(min=4, max=100, help="The lines of the plot, at most.")] = 13,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Draw a metric over time. The line breaks where nothing was recorded."""
+    from dwctl.commands.features.metrics.graph import graph as drawn
+
+    sink, width = output(as_json), width_of(sys.stdout)
+    span = _span(since or "1h", until, step, 2 * (width - AXIS_CHARS))
+    with admin(context) as client:
+        found = _ask(client, _query(client, metric, read, where, by, combine, window), span)
+    if sink.as_json:
+        sink.table(_values(found, for_people=False), as_document(found))
+    elif found.results[0].series:
+        sink.lines(drawn(found, width=width, rows=height, coloured=has_colours(sys.stdout)))
+    else:
+        print_line("nothing was recorded in that time")
+    note_unreachable(sink, found)
+
+
+def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
+    if found.unreachable:
+        sink.note(f"without the numbers of {first_few(found.unreachable)}: no answer; see `dwctl status`")
+
+
+def history_seconds(text: str) -> int:
+    """Returns the seconds of "3h", and 0 for no text. Raises InvalidArgument."""
+    return _within_history(text, parse_duration(text)) if text else 0
+
+
+def seconds_since(text: str) -> int:
+    """Returns how long ago an instant was, and 0 for no text. Raises InvalidArgument."""
+    now = now_unix_ms()
+    return _within_history(text, (now - parse_since(text, now, code="units.duration")) // 1000) if text else 0
+
+
+def _within_history(text: str, seconds: int) -> int:
+    if seconds > DAYS_MAX * 86_400:
+        raise InvalidArgument("dwctl.usage", f"{text} is too long", hint=f"the history goes back {DAYS_MAX} days")
+    return seconds
+
+
+def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
+    back, end_back = seconds_since(since), seconds_since(until)
+    if since and back <= end_back:
+        raise InvalidArgument("dwctl.usage", "that span of time is empty", hint="make --since longer than --until")
+    return {
+        "seconds": back - end_back if since else 0,
+        "step_seconds": history_seconds(step) or (step_for(back - end_back, points) if since else 0),
+        "end_unix_ms": now_unix_ms() - end_back * 1000 if end_back else 0,
+    }
+
+
+def _query(
+    client: AdminClient,
+    metric: str,
+    read: str,
+    where: list[str] | None,
+    by: list[str] | None,
+    combine: str,
+    window: str,
+) -> metrics_pb2.MetricQuery:
+    made: metrics_pb2.MetricQuery = client.metrics_pb.MetricQuery(
+        metric=metric,
+        read=read,
+        by=[label for labels in by or () for label in labels.split(",")],
+        combine=combine,
+        window_seconds=history_seconds(window),
+    )
+    if percentile := _PERCENTILE.fullmatch(read):
+        made.read, made.quantile = "quantile", round(float(percentile[1]) / 100, 9)
+    for text in where or ():
+        matcher = _MATCHER.fullmatch(text)
+        if matcher is None:
+            hint = "write it like node=n1, status!=200 or status=~5.."
+            raise InvalidArgument("dwctl.usage", f"{text[:64]!r} is no condition on a label", hint=hint)
+        value = re.sub(r'^"(.*)"$', r"\1", matcher[3])  # PromQL has the quotes
+        made.where.add(label=matcher[1].lower(), match=matcher[2], value=value)
+    return made
+
+
+def _ask(client: AdminClient, asked: metrics_pb2.MetricQuery, span: dict[str, int]) -> metrics_pb2.QueryMetricsReply:
+    request = client.metrics_pb.QueryMetricsRequest(queries=[asked], **span)
+    return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
+
+
+def _values(found: metrics_pb2.QueryMetricsReply, *, for_people: bool) -> Table:
+    """Returns a row for each point. Programs get the values exactly, in the metric's own unit."""
+    result = found.results[0]
+    labels = list(result.query.by)
+    rows = (
+        (
+            *(series.labels.get(label, "-") for label in labels),
+            when(point.unix_ms),
+            figure(point.value, result.unit) if for_people else exact(point.value),
+        )
+        for series in result.series
+        for point in series.points
+    )
+    return table("values were recorded", (*labels, "time", Column(name="value", is_number=True)), rows)

@@ -1,0 +1,285 @@
+"""dwctl runbook: procedures that the cluster checks, rehearses and runs."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.files import blaming
+from dwctl.jobs import WaitFlag
+from dwctl.output import Output, confirm, print_line
+from dwctl.runbooks import page
+from dwctl.runbooks.follower import Follower
+from dwctl.runbooks.trial import trial
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.units import format_duration
+from dwd.base.user_files import read_secret, read_text
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import runbooks_pb2 as pb
+
+app = typer.Typer(no_args_is_help=True)
+BookArgument = Annotated[str, typer.Argument(help="The name of a shipped runbook, or a YAML file.")]
+PairsArgument = Annotated[list[str] | None, typer.Argument(help="Its parameters, each as NAME=VALUE.")]
+RunArgument = Annotated[str, typer.Argument(help="The run's job, like j142.")]
+StepOption = Annotated[str, typer.Option(help="Which step, where several wait.")]
+SecretOption = Annotated[list[str] | None, typer.Option(help="A secret parameter as NAME=FILE; - is standard input.")]
+ScriptsFlag = Annotated[bool, typer.Option("--allow-scripts", help="Run the runbook's scripts on this machine.")]
+REHEARSE_SECONDS = 150.0
+
+
+@app.command("list", epilog="Example: dwctl runbook list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the runbooks that are shipped."""
+    with admin(context) as client:
+        found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
+    rows = [(one.name, one.summary, " ".join(p.name for p in one.parameters if p.required)) for one in found.runbooks]
+    output(as_json).table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl runbook show region-failover --source")
+def show(
+    runbook: BookArgument,
+    source: Annotated[bool, typer.Option("--source", help="Print its YAML.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what a runbook is for, its parameters and its steps."""
+    sink = output(as_json)
+    found = _linted(runbook, context, sink)
+    if source or as_json:
+        sink.value(as_document(found), found.source.rstrip())
+        return
+    page.show_markdown(f"**{found.name}**: {found.summary}\n\n{found.description}")
+    print_line("")
+    rows = [
+        (
+            p.name,
+            "secret" if p.is_secret else p.type,
+            "required" if p.required else p.default_value,
+            " ".join(p.description.split()),
+        )
+        for p in found.parameters
+    ]
+    sink.table(table("parameters", ("parameter", "type", "default", "meaning"), rows), {})
+    print_line("\n".join(("", *found.outline)))
+
+
+@app.command(epilog="Example: dwctl runbook lint ours.yaml")
+def lint(
+    runbook: BookArgument,
+    context: Annotated[
+        str | None, typer.Option(help="Have this cluster check it, by the verbs of its release.")
+    ] = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Check a runbook; that needs no cluster. Prints each problem with its line, and exits 2 with any."""
+    sink = output(as_json)
+    sink.value(as_document(_linted(runbook, context, sink, here=not context)), f"{runbook}: no problems")
+
+
+@app.command(epilog="Example: dwctl runbook run region-failover region=eu --dry-run")
+def run(
+    runbook: BookArgument,
+    parameters: PairsArgument = None,
+    secret: SecretOption = None,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Make all checks and plans; change nothing.")] = False,
+    allow_scripts: ScriptsFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run a runbook with your rights. Without --yes its dry run is shown first. `dwctl job cancel` undoes a run."""
+    sink = output(as_json)
+    with admin(context) as client:
+        order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
+        if dry_run or not yes:
+            found = client.ask(client.runbooks.RehearseRunbook, order, seconds=REHEARSE_SECONDS)
+            if dry_run or not as_json:
+                _show(found, sink, _verdict(found))
+            if dry_run and found.outcome:
+                raise SafetyRefused("runbook.would_fail", f"the run would fail at {found.outcome}")
+            if dry_run:
+                return
+        confirm(f"Run {runbook}?", yes=yes)
+        started = client.change(client.runbooks.StartRunbook, order)
+    if wait:
+        Follower(started.job, context, sink, scripts=allow_scripts).follow()
+    else:
+        sink.value(page.document(started), started.job)
+        sink.note(f"it goes on by itself; see `dwctl runbook status {started.job} --follow`")
+
+
+@app.command("test", epilog="Example: dwctl runbook test ours.yaml bucket=photos --answer severity=low")
+def try_out(
+    runbook: BookArgument,
+    parameters: PairsArgument = None,
+    secret: SecretOption = None,
+    answer: Annotated[list[str] | None, typer.Option(help="What to answer to a question, as STEP=TEXT.")] = None,
+    nodes: Annotated[int, typer.Option(min=1, help="How many daemons, in each region.")] = 1,
+    regions: Annotated[str, typer.Option(help="The regions of a federation: names (eu,us), or how many.")] = "1",
+    allow_scripts: ScriptsFlag = False,
+    as_json: JsonFlag = False,
+) -> None:
+    """Run a runbook on a new, empty development cluster, which is removed afterwards. Approvals are given for you."""
+    sink = output(as_json)
+    _linted(runbook, None, sink, here=True)
+    sink.note("starting a scratch cluster")
+    with trial(nodes=nodes, regions=regions, answers=_pairs(answer)) as scratch:
+        with admin(scratch.context) as client:
+            order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
+            job = client.change(client.runbooks.StartRunbook, order).job
+        Follower(job, scratch.context, sink, scripts=allow_scripts, attend=partial(scratch.attend, job)).follow()
+
+
+@app.command(epilog='Example: dwctl runbook approve j142 --comment "change 4711"')
+def approve(
+    job: RunArgument,
+    step: StepOption = "",
+    refuse: Annotated[bool, typer.Option("--refuse", help="Say no: the step fails.")] = False,
+    comment: Annotated[str, typer.Option(help="Why, for the record.")] = "",
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Approve a step of a run that somebody else started."""
+    sink = output(as_json)
+    with admin(context) as client:
+        if not yes:
+            seen = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
+            waiting = [one.step for one in seen.steps if one.wants == "approval"]
+            if not (step := step or next(iter(waiting), "")):
+                raise SafetyRefused("runbook.not_waiting", f"{job} waits for no approval")
+            if not as_json:
+                _show(seen, sink, f"`dwctl runbook status {job} --source` shows what follows")
+        confirm(f"{'Refuse' if refuse else 'Approve'} {step} of {job}?", yes=yes)
+        word = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
+        found = client.change(client.runbooks.ApproveRunbookStep, word)
+    sink.value(as_document(found), f"you {'refused' if refuse else 'approved'} {found.step}\n{found.next}".strip())
+
+
+@app.command(epilog="Example: dwctl runbook answer j142 high")
+def answer(
+    job: RunArgument,
+    text: Annotated[str, typer.Argument(help="The answer. For a step in doubt: done, again or fail.")],
+    step: StepOption = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Answer the question of a run, or say what became of a step that was interrupted."""
+    with admin(context) as client:
+        word = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
+        found = client.change(client.runbooks.AnswerRunbookStep, word)
+    output(as_json).value(as_document(found), f"{found.step} is answered")
+
+
+@app.command(epilog="Example: dwctl runbook status j142 --follow")
+def status(
+    job: RunArgument,
+    follow: Annotated[bool, typer.Option("--follow", help="Stay until it ends, and exit as `run` does.")] = False,
+    source: Annotated[bool, typer.Option("--source", help="Print the YAML that it runs.")] = False,
+    allow_scripts: ScriptsFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show the steps of a run, and what it waits for. --json has the input and output of each."""
+    sink = output(as_json)
+    if follow:
+        Follower(job, context, sink, scripts=allow_scripts).follow()
+        return
+    with admin(context) as client:
+        found = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
+    if source:
+        sink.value(page.document(found), found.source.rstrip())
+    else:
+        _show(found, sink, "; ".join(filter(None, (f"{found.job} {found.state}", found.outcome))))
+
+
+@app.command(epilog="Example: dwctl runbook history region-failover")
+def history(
+    runbook: Annotated[str, typer.Argument(help="Only the runs of this runbook.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the latest runs, the newest first."""
+    with admin(context) as client:
+        found = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
+    columns = (
+        *("run", "runbook", Column(name="state", is_state=True), "began", Column(name="took", is_number=True)),
+        *(Column(name="by", rank=1), Column(name="outcome", rank=2)),
+    )
+    output(as_json).table(table("runs", columns, map(_row, found.runs)), as_document(found))
+
+
+def _row(one: pb.RunbookRun) -> tuple[str, ...]:
+    took = format_duration(max(0, one.ended_unix_ms - one.began_unix_ms) / 1000) if one.ended_unix_ms else "-"
+    return one.job, one.runbook, one.state, when(one.began_unix_ms), took, one.started_by, one.outcome
+
+
+def _show(found: pb.RunbookRun, sink: Output, last: str) -> None:
+    if not sink.as_json:
+        page.show_head(found)
+        for step in found.steps:
+            page.show_step(step)
+    sink.value(page.document(found), f"\n{last}")
+
+
+def _verdict(found: pb.RunbookRun) -> str:
+    words = {"done": "checked", "planned": "planned", "unsure": "known only in a real run", "failed": "FAILED"}
+    states = [step.state for step in found.steps]
+    counts = ", ".join(f"{states.count(state)} {word}" for state, word in words.items() if state in states)
+    return f"nothing was changed; steps: {counts or 'all skipped'}"
+
+
+def _linted(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
+    if here:
+        from dwd.features.runbooks.api.lint import linted
+
+        found = linted(_choice(runbook))
+    else:
+        with admin(context) as client:
+            found = client.ask(client.runbooks.LintRunbook, _choice(runbook))
+    if found.problems:
+        sink.value(as_document(found), "\n".join(f"{runbook}:{one.line}: {one.message}" for one in found.problems))
+        raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see docs/design/runbooks.md")
+    return found
+
+
+def _order(
+    client: AdminClient, runbook: str, parameters: list[str] | None, secrets: list[str] | None, *, scripts: bool
+) -> pb.RunbookOrder:
+    order: pb.RunbookOrder = client.runbooks_pb.RunbookOrder(
+        runbook=_choice(runbook),
+        parameters=_pairs(parameters),
+        secrets={name: _secret(name, file) for name, file in _pairs(secrets).items()},
+        allow_scripts=scripts,
+    )
+    return order
+
+
+def _choice(runbook: str) -> pb.RunbookChoice:
+    from dwd.pb.admin.v1.runbooks_pb2 import RunbookChoice
+
+    is_file = "/" in runbook or "." in runbook
+    with blaming(runbook, code="runbook.file"):
+        return RunbookChoice(source=read_text(runbook)) if is_file else RunbookChoice(name=runbook)
+
+
+def _secret(name: str, file: str) -> str:
+    """The error does not name the file, because a secret may have been typed in its place."""
+    with blaming(f"the file of {name}", code="runbook.file"):
+        return read_secret(file, whole=True)
+
+
+def _pairs(words: list[str] | None) -> dict[str, str]:
+    found = dict(word.split("=", 1) for word in words or () if "=" in word)
+    if len(found) != len(words or ()):
+        raise InvalidArgument("runbook.parameter", "say each as NAME=VALUE, and each name once")
+    return found

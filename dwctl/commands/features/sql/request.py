@@ -1,0 +1,135 @@
+"""Sends one query, and shows its progress, its result and its errors."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from dwctl.commands.features.sql.results import Printer, printer_for
+from dwctl.invocation import Form
+from dwctl.output import DOCUMENTS, Output
+from dwctl.terminal import columns_of, width_of
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.escaping import visible
+from dwd.base.formats.compliance import PURPOSE_HEADER
+from dwd.base.units import counted, format_bytes, format_duration
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import sql_pb2
+
+CALL_SECONDS = 2 * 3_600.0
+"""The node's own timeout ends a query long before this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueryOptions:
+    """The command-line options that apply to every query."""
+
+    parameters: Mapping[str, Mapping[str, object]]
+    mode: str
+    arrow: bool
+    timeout_seconds: float
+    purpose: str
+
+
+def ask(client: AdminClient, sink: Output, options: QueryOptions, text: str) -> None:
+    """Raises DwError, also after some rows were printed. Ctrl-C cancels the query."""
+    printer = printer_for(sink, arrow=options.arrow, plan=options.mode != "run")
+    request = client.sql_pb.RunQueryRequest(
+        text=text,
+        parameters=options.parameters,
+        mode=options.mode,
+        encoding=printer.encoding,
+        timeout_seconds=options.timeout_seconds,
+    )
+    metadata = ((PURPOSE_HEADER, options.purpose),) if options.purpose else ()
+    try:
+        with ExitStack() as stack:
+
+            def begin(message: sql_pb2.RunQueryRequest, timeout: float) -> Any:
+                call = client.sql.RunQuery(message, timeout=timeout, metadata=metadata)
+                stack.callback(call.cancel)
+                return call
+
+            summary = _print(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
+    except DwError as error:
+        printer.break_off()
+        raise error if sink.form in DOCUMENTS else for_people(error, text) from None
+    except KeyboardInterrupt:
+        printer.break_off()
+        sink.interrupted("the query was cancelled")
+        raise
+    figures = f"{format_bytes(summary.scanned_bytes)} scanned, {format_duration(summary.seconds)}"
+    sink.note(f"{counted(summary.rows, 'row')}, {figures}" if options.mode == "run" else figures)
+
+
+def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Output) -> sql_pb2.QuerySummary:
+    with closing(_Bar(sink)) as bar:
+        for reply in replies:
+            match reply.WhichOneof("part"):
+                case "head":
+                    printer.begin(reply.head.columns)
+                case "progress":
+                    bar.show(reply.progress)
+                case "rows":
+                    if sys.stdout.isatty():
+                        bar.close()
+                    printer.add(reply.rows.data)
+                case "summary":
+                    bar.close()
+                    printer.end(reply.summary)
+                    return reply.summary
+                case _:  # a later release may send more
+                    pass
+    raise Unavailable("dwctl.connection_lost", "the answer ended before its result was complete", hint="try again")
+
+
+class _Bar:
+    """Appears with the first progress message, so a quick query neither flickers nor waits for rich to load."""
+
+    def __init__(self, sink: Output) -> None:
+        self._wanted = sink.form is not Form.QUIET and sys.stderr.isatty()
+        self._stack = ExitStack()
+        self._update: Callable[[str, float | None], None] | None = None
+
+    def show(self, progress: sql_pb2.QueryProgress) -> None:
+        if self._wanted:
+            self._update = self._update or self._open()
+            share = progress.fraction if progress.HasField("fraction") else None
+            self._update(f"{format_bytes(progress.scanned_bytes)} scanned", share)
+
+    def close(self) -> None:
+        self._wanted = False
+        self._stack.close()
+
+    def _open(self) -> Callable[[str, float | None], None]:
+        # People export with CSV and JSON too, so the bar is theirs whatever the form of the rows.
+        display = self._stack.enter_context(Output().progress(unit="share"))
+        task = display.add_task("", total=None)
+        return lambda text, share: display.update(task, description=text, completed=share, total=1 if share else None)
+
+
+def for_people(error: DwError, text: str) -> DwError:
+    """Returns the error with the offending line. A message may quote data, so it is made safe for the terminal."""
+    lines = [visible(line.replace("\t", "  ")) for line in error.message.splitlines()]
+    position = error.fields.get("position")
+    if isinstance(position, int) and 0 < position <= len(text) + 1:
+        lines += _pointed_at(text, position - 1, width_of(sys.stderr))
+    return type(error)(error.code, "\n".join(lines), hint=visible(error.hint), **error.fields)
+
+
+def _pointed_at(text: str, at: int, width: int) -> tuple[str, str]:
+    """Returns the line of the text that holds a character, cut to the width, and a caret below the character."""
+    *earlier, before = text[:at].split("\n")
+    label = f"  line {len(earlier) + 1}: "
+    before, after = (visible(part.replace("\t", " ")) for part in (before, text[at:].partition("\n")[0].rstrip("\r")))
+    room = max(8, width - len(label) - 1)
+    if len(before) + len(after) > room and len(before) > room // 2:
+        before = "..." + before[3 - room // 2 :]
+    if len(before) + len(after) > room:
+        after = after[: room - len(before) - 3] + "..."
+    return label + before + after, " " * columns_of(label + before) + "^"

@@ -1,0 +1,207 @@
+"""Prints a result as it arrives, in the form that the command line chose.
+
+Invariants: only YAML holds a whole result in memory. Numbers keep all their digits. The output of a query that fails
+after its first rows is not well-formed.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections.abc import Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+from dwctl import forms
+from dwctl.invocation import Form
+from dwctl.output import Output, print_bytes, print_csv, print_exact
+from dwctl.session import as_document
+from dwctl.tables import Column, table
+from dwd.base.escaping import visible, visible_json
+from dwd.base.formats.arrow_streams import BROKEN_END
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import sql_pb2
+
+NULL = "NULL"
+INCOMPLETE = "error: the result is not complete\n"
+TABLE_ROWS_MAX = 1_000
+"""A terminal gets a longer result as several tables."""
+_NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
+
+
+class Printer:
+    """The base of all forms. It asks the node for `encoding`."""
+
+    encoding = "json"
+    _broken_end = ""
+
+    def __init__(self, sink: Output) -> None:
+        self._sink = sink
+        self._begun = False
+        self._columns: Sequence[sql_pb2.SqlColumn] = ()
+
+    def begin(self, columns: Sequence[sql_pb2.SqlColumn]) -> None:
+        self._columns = columns
+
+    def add(self, data: bytes) -> None:
+        """Takes the next piece of the rows."""
+
+    def end(self, summary: sql_pb2.QuerySummary) -> None:
+        """Is called only for a result that is complete."""
+
+    def break_off(self) -> None:
+        """Spoils what was printed of a result that is not complete, for readers who do not see the exit code."""
+        if self._begun and not sys.stdout.isatty():
+            print_exact(self._broken_end, end="")
+
+
+def printer_for(sink: Output, *, arrow: bool, plan: bool) -> Printer:
+    if plan:
+        return _Plan(sink)
+    if arrow:
+        return _Arrow(sink)
+    return {Form.CSV: _Csv, Form.JSON: _Json, Form.YAML: _Yaml}.get(sink.form, _Table)(sink)
+
+
+class _Arrow(Printer):
+    encoding = "arrow"
+
+    def add(self, data: bytes) -> None:
+        print_bytes([data])
+
+    def break_off(self) -> None:
+        print_bytes([BROKEN_END])
+
+
+class _Plan(Printer):
+    def end(self, summary: sql_pb2.QuerySummary) -> None:
+        if self._sink.as_json:
+            self._sink.value({"summary": as_document(summary)}, "")
+        else:
+            print_exact("\n".join(map(visible, summary.plan.splitlines())))
+
+
+class _Lines(Printer):
+    """Joins the pieces to whole lines."""
+
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
+        self._unfinished: list[bytes] = []
+
+    def add(self, data: bytes) -> None:
+        whole, end, rest = data.rpartition(b"\n")
+        if end:
+            lines, self._unfinished = b"".join((*self._unfinished, whole, end)), []
+            self._add_lines(lines.decode(errors="replace"))
+        self._unfinished.append(rest)
+
+    def _add_lines(self, lines: str) -> None:
+        self._begun = True
+        print_exact(visible_json(lines) if sys.stdout.isatty() else lines, end="")
+
+
+class _Csv(_Lines):
+    encoding = "csv"
+    _broken_end = f'"{INCOMPLETE}'  # a quote that never closes
+
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
+        self._lines: list[str] = []
+        self._quotes = 0
+
+    def _add_lines(self, lines: str) -> None:
+        """Holds lines back while they end within a quoted cell."""
+        self._lines.append(lines)
+        self._quotes += lines.count('"')
+        if self._quotes % 2 == 0:
+            print_csv("".join(self._lines))
+            self._lines, self._begun = [], True
+
+
+class _Json(_Lines):
+    """One document on one line. Its rows are passed on unread."""
+
+    def end(self, summary: sql_pb2.QuerySummary) -> None:
+        opening = "" if self._begun else self._opening()
+        print_exact(f'{opening}], "summary": {json.dumps(as_document(summary))}}}')
+
+    def _add_lines(self, lines: str) -> None:
+        super()._add_lines((", " if self._begun else self._opening()) + lines[:-1].replace("\n", ", "))
+
+    def _opening(self) -> str:
+        head = forms.json_line({"columns": [as_document(column) for column in self._columns]})
+        return f'{head[:-1]}, "rows": ['
+
+
+class _Yaml(_Lines):
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
+        self._rows: list[Any] = []
+
+    def end(self, summary: sql_pb2.QuerySummary) -> None:
+        columns = [as_document(column) for column in self._columns]
+        print_exact(forms.yaml_text({"columns": columns, "rows": self._rows, "summary": as_document(summary)}))
+
+    def _add_lines(self, lines: str) -> None:
+        self._rows += (json.loads(line, parse_float=_exactly) for line in lines[:-1].split("\n"))
+
+
+def _exactly(digits: str) -> float | Decimal:
+    return float(digits) if Decimal(repr(float(digits))) == Decimal(digits) else Decimal(digits)
+
+
+class _Table(_Lines):
+    """Aligned on a terminal, and separated by tabs in a pipe. With --quiet there is no header."""
+
+    _broken_end = INCOMPLETE
+
+    def __init__(self, sink: Output) -> None:
+        super().__init__(sink)
+        self._rows: list[list[str]] = []
+
+    def end(self, summary: sql_pb2.QuerySummary) -> None:  # noqa: ARG002 - the footer tells it
+        if self._rows or not (self._begun or self._sink.on_terminal):
+            self._flush()
+
+    def _add_lines(self, lines: str) -> None:
+        for line in lines[:-1].split("\n"):
+            self._rows.append([_cell(value) for value in json.loads(line, parse_float=_Digits, parse_int=_Digits)])
+            if len(self._rows) == TABLE_ROWS_MAX:
+                self._flush()
+
+    def _flush(self) -> None:
+        names = [visible(column.name) for column in self._columns]
+        if self._sink.on_terminal:
+            numbers = (_NUMBER.fullmatch(column.type) is not None for column in self._columns)
+            columns = (Column(name=name, is_number=number) for name, number in zip(names, numbers, strict=True))
+            self._sink.table(table("rows", columns, self._rows), {})
+        elif rows := self._rows if self._begun or self._sink.as_json else [names, *self._rows]:
+            print_exact("\n".join(map("\t".join, rows)))
+        self._rows, self._begun = [], True
+
+
+class _Digits(str):
+    """A number as the node wrote it."""
+
+    __slots__ = ()
+
+
+def _cell(value: object) -> str:
+    """A text that could be taken for NULL stands in quotes, as texts do inside lists and structs."""
+    return visible(value if isinstance(value, str) and value != NULL else _written(value))
+
+
+def _written(value: object) -> str:
+    match value:
+        case None:
+            return NULL
+        case _Digits():
+            return value
+        case list():
+            return "[" + ", ".join(map(_written, value)) + "]"
+        case dict():
+            return "{" + ", ".join(f"{name}: {_written(inner)}" for name, inner in value.items()) + "}"
+        case _:
+            return json.dumps(value, ensure_ascii=False)

@@ -1,0 +1,12 @@
+"""dwctl sql: gathers its verbs."""
+
+from __future__ import annotations
+
+import typer
+
+from dwctl.commands.features.sql import activity, query, table
+
+app = typer.Typer(epilog='Example: dwctl sql "select count(*) from objects"; dwctl sql history')
+app.add_typer(query.app)
+app.add_typer(activity.app)
+app.add_typer(table.app, name="table", help="Views, by which queries name files: create, list, show, drop.")

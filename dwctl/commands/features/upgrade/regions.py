@@ -1,0 +1,134 @@
+"""dwctl upgrade regions: upgrades a federation region by region, while the others serve each one's clients."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.features.upgrade import launch
+from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.session import ContextOption, JsonFlag, RegionArgument, YesFlag, as_document, output
+from dwctl.tables import Column, table
+from dwctl.upgrades.discovery import upgrade_client
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import region_upgrades_pb2
+
+app = typer.Typer(no_args_is_help=True, help="Upgrade a federation region by region, and shift clients meanwhile.")
+KIND = "upgrade.regions"
+
+RegionsOption = Annotated[
+    list[str] | None, typer.Option("--region", help="Only these, in this order; default: all, and this one last.")
+]
+HoldOption = Annotated[str, typer.Option(metavar="TIME", help="How long each weight is held on the SLOs; default: 5m.")]
+GatesOption = Annotated[
+    str, typer.Option(metavar="WEIGHTS", help="The weights that need an approval, or none; default: 5,50.")
+]
+InPlaceFlag = Annotated[bool, typer.Option("--force", help="Also upgrade a region whose clients no other can take.")]
+
+
+@app.command(
+    epilog="Example: dwctl upgrade regions start 1.2.0; dwctl upgrade regions start 1.2.0 --region us --approve-at none"
+)
+def start(
+    release: launch.ReleaseArgument,
+    regions: RegionsOption = None,
+    hold: HoldOption = "",
+    approve_at: GatesOption = "",
+    soak: launch.SoakOption = "",
+    on_failure: launch.FailureOption = None,
+    auto_finalize: launch.FinalizeOption = "",
+    waive: launch.WaiveOption = None,
+    drain: launch.DrainOption = "",
+    force: InPlaceFlag = False,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Send each region's clients elsewhere, upgrade it, and bring them back by 5-10-25-50-75-100 %."""
+    times = {"hold": hold, "soak": soak, "auto_finalize": auto_finalize, "leave": drain}
+    named = ",".join(regions or ())
+    arguments = launch.job_arguments(release, waive, times, regions=named, approve=approve_at, on_failure=on_failure)
+    with upgrade_client(context) as client:
+        run_job(client, KIND, arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl upgrade regions status")
+def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show the stage and the weight of each region, and what the upgrade waits for."""
+    with upgrade_client(context) as client:
+        request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
+        found = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
+    columns = (
+        "region",
+        Column(name="stage", is_state=True),
+        Column(name="weight", is_number=True),
+        Column(name="approved", rank=2),
+        Column(name="note", rank=1),
+    )
+    sink = output(as_json)
+    tables = [table("regions", columns, map(_row, found.legs))] if found.legs or sink.as_json else []
+    sink.page([*_job_lines(found), _here(found.here)], tables, as_document(found))
+
+
+@app.command(epilog="Example: dwctl upgrade regions approve us 5")
+def approve(
+    name: RegionArgument,
+    percent: Annotated[int, typer.Argument(min=1, max=100, help="The weight that it waits for.")],
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Let a region that was upgraded have the weight that it waits for."""
+    with upgrade_client(context) as client:
+        request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
+        found = client.change(client.region_upgrades.ApproveRegionWeight, request)
+    output(as_json).value(as_document(found), f"region {name} may get {percent} % of its clients")
+
+
+@app.command(epilog="Example: dwctl upgrade regions allow 1.2.0 --context us")
+def allow(
+    release: launch.ReleaseArgument,
+    waive: Annotated[list[str] | None, typer.Option(metavar="CHECK", help="Let it waive this check here.")] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Let another region upgrade this one to a release, and steer its clients meanwhile."""
+    with upgrade_client(context) as client:
+        request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
+        found = client.change(client.region_upgrades.AllowRegionUpgrade, request)
+    output(as_json).value(as_document(found), _here(found.here))
+
+
+@app.command(epilog="Example: dwctl upgrade regions withdraw --context us")
+def withdraw(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Take this region out of an upgrade of regions, and give it its full weight. That needs no other region."""
+    with upgrade_client(context) as client:
+        request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
+        found = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
+    output(as_json).value(as_document(found), _here(found.here))
+
+
+def _job_lines(found: region_upgrades_pb2.RegionUpgrade) -> list[str]:
+    if not found.target:
+        return ["no upgrade of regions was started here"]
+    if not found.HasField("job"):
+        return [f"the upgrade of regions to {found.target} is over"]
+    job = found.job
+    lines = [f"upgrade of regions to {found.target}: {job.job}, {job.state}"]
+    return [*lines, *filter(None, [job.error or (job.blocker and f"waits for: {job.blocker}")])]
+
+
+def _here(here: region_upgrades_pb2.RegionConsent) -> str:
+    steered = f", steered by {here.steered_by}" if here.steered_by else ""
+    allows = f"other regions may upgrade it to {here.allows}" if here.allows else "no other region may upgrade it"
+    waiving = f", and waive {', '.join(here.waivable)}" if here.waivable else ""
+    return f"this region has a weight of {here.percent} %{steered}; {allows}{waiving}"
+
+
+def _row(leg: region_upgrades_pb2.RegionLeg) -> tuple[str, ...]:
+    approved = ", ".join(f"{one.percent} % by {one.by}" for one in leg.approvals)
+    notes = (f"{leg.awaits} % needs an approval" if leg.awaits else "", leg.reason, "in place" if leg.in_place else "")
+    return leg.region, leg.stage, f"{leg.percent} %", approved, "; ".join(filter(None, notes))

@@ -1,0 +1,100 @@
+"""dwctl security advisories: the nodes' own scans, and the offline database that they use."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from dwctl.commands.features.vulnerabilities.findings import Row, exit_by, findings_table
+from dwctl.commands.features.vulnerabilities.scan import NvdOption
+from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.escaping import shell_word
+from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
+from dwd.base.units import first_few
+
+app = typer.Typer(no_args_is_help=True, help="The nodes' own scans for vulnerabilities, and the offline database.")
+
+
+@app.command(epilog="Example: dwctl security advisories status")
+def status(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show what each node found when it last scanned itself. Exits as `dwctl security scan` does."""
+    sink = output(as_json)
+    with admin(context) as client:
+        found = client.ask(client.advisories.ListScans, client.advisories_pb.ListScansRequest())
+    columns = ("node", Column(name="verdict", is_state=True), "scanned", Column(name="sources", rank=1))
+    scans = (
+        (
+            one.node,
+            one.verdict,
+            when(one.scanned_unix_ms) if one.scanned_unix_ms else "-",
+            "; ".join(one.sources) or "-",
+        )
+        for one in found.scans
+    )
+    sink.table(table("nodes", columns, scans), as_document(found))
+    if found.findings and not as_json:
+        rows = (
+            Row(
+                one.id,
+                one.severity,
+                one.score if one.HasField("score") else None,
+                f"{one.component.name} {one.component.version}",
+                one.fixed_in,
+                "ignored" if one.ignored else "fails" if one.fails else "tolerated",
+                one.component.places,
+                one.summary,
+            )
+            for one in found.findings
+        )
+        sink.page([], [findings_table(rows)], {})
+    remarks = defaultdict(list)
+    for one in found.scans:
+        for remark in (*one.doubts, *one.notes):
+            remarks[remark].append(one.node)
+    for remark, nodes in remarks.items():
+        sink.note(f"{first_few(nodes)}: {remark}")
+    if not all(one.configured for one in found.scans):
+        sink.note("next: `dwctl security scan --nodes` scans what they run from this machine")
+    exit_by([one.verdict for one in found.scans])
+
+
+@app.command(epilog="Example: dwctl security advisories keygen advisories.key")
+def keygen(file: Annotated[Path, typer.Argument(help="Where to write it.")], as_json: JsonFlag = False) -> None:
+    """Write a key that signs databases, and print its public key. This needs no cluster."""
+    from dwd.features.vulnerabilities.database_builder import write_key
+
+    public, sink = write_key(file), output(as_json)
+    sink.note(f"keep {file} where databases are built; scans need only the public key")
+    sink.value({"key": str(file), "public_key": public}, public)
+
+
+@app.command(epilog="Example: dwctl security advisories build all.zip advisories.db --key advisories.key")
+def build(
+    dump: Annotated[Path, typer.Argument(help=f"A zip or a folder of OSV's records, such as {OSV_DUMP_URL}")],
+    database: Annotated[Path, typer.Argument(help="The file to write.")],
+    key: Annotated[Path, typer.Option(help="The key that `dwctl security advisories keygen` wrote.")],
+    nvd: Annotated[bool, typer.Option(help="Ask NVD about native libraries, which OSV's dump lacks.")] = True,
+    nvd_url: NvdOption = NVD_URL,
+    as_json: JsonFlag = False,
+) -> None:
+    """Build and sign a database, for scans without the Internet. This needs no cluster."""
+    import asyncio
+
+    from dwctl.credentials import now_unix_ms
+    from dwd.features.vulnerabilities import database_builder
+    from dwd.features.vulnerabilities.online.nvd import Nvd
+    from dwd.features.vulnerabilities.online.web import RetryPolicy
+
+    sink, source = output(as_json), Nvd(nvd_url, RetryPolicy()) if nvd else None
+    with sink.steps() as step:
+        step("reading the dump" + ", then asking NVD, which may take minutes" * nvd)
+        built = asyncio.run(database_builder.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
+    said = f"wrote {built.count:,} advisories as of {when(built.as_of_unix_ms)} to {database}"
+    sink.value({"database": str(database), **asdict(built)}, said)
+    sink.note(f"next: dwctl security scan --db {shell_word(database)} --public-key {built.public_key}")

@@ -1,0 +1,79 @@
+"""dwctl security scan: known vulnerabilities in this installation, in lock files, or in what the nodes run."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from dwctl.commands.features.vulnerabilities.findings import exit_by
+from dwctl.session import ContextOption, JsonFlag, admin, output
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.advisories import DATABASE_DAYS_MAX, NVD_URL, OSV_URL, Severity
+
+app = typer.Typer()
+NvdOption = Annotated[str, typer.Option("--nvd-url", metavar="URL", help="A mirror of NVD's API.")]
+NO_SOURCE = (
+    "without the Internet, give a signed database: --db FILE --public-key HEX; "
+    "`dwctl security advisories build --help` says how to make one"
+)
+
+
+@app.command(
+    epilog="Example: dwctl security scan --lock requirements.lock --out scan.sarif; dwctl security scan --nodes"
+)
+def scan(
+    lock: Annotated[
+        list[Path] | None, typer.Option(metavar="FILE", help="Also scan the pins of this file; repeatable.")
+    ] = None,
+    installed: Annotated[bool, typer.Option(help="Scan the packages beside dwctl, and the libraries in them.")] = True,
+    system: Annotated[bool, typer.Option(help="With those, scan Python and the libraries it is linked to.")] = True,
+    nodes: Annotated[bool, typer.Option("--nodes", help="Scan what the cluster's nodes run instead.")] = False,
+    db: Annotated[
+        Path | None, typer.Option(envvar="DWCTL_ADVISORIES", help="Use this signed database, and call nobody.")
+    ] = None,
+    public_key: Annotated[
+        str, typer.Option(envvar="DWCTL_ADVISORIES_KEY", metavar="HEX", help="The key that must have signed it.")
+    ] = "",
+    max_age: Annotated[int, typer.Option(min=0, metavar="DAYS", help="An older one is stale.")] = DATABASE_DAYS_MAX,
+    pip_audit: Annotated[str, typer.Option(metavar="PROGRAM", help="What asks OSV without a database.")] = "pip-audit",
+    osv_url: Annotated[str, typer.Option(metavar="URL", help="A mirror of OSV's API.")] = OSV_URL,
+    nvd_url: NvdOption = NVD_URL,
+    fail_on: Annotated[Severity, typer.Option(help="Fail from this severity on; unrated is high.")] = Severity.HIGH,
+    ignore: Annotated[Path | None, typer.Option(help="A file of findings to ignore, with reasons and dates.")] = None,
+    against: Annotated[Path | None, typer.Option(help="Compare with this .json report, not the last scan.")] = None,
+    out: Annotated[
+        list[Path] | None,
+        typer.Option(
+            metavar="FILE", help="Write a .json, .sarif or .html report, or an SBOM as .cdx.json; repeatable."
+        ),
+    ] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Look for known vulnerabilities in dependencies. Exits with 1 if a finding fails, with 5 if that is unknown."""
+    from dwctl.commands.features.vulnerabilities import scanner
+    from dwd.features.vulnerabilities.inputs import Offline
+    from dwd.features.vulnerabilities.online.lookup import Online
+
+    sink, locks = output(as_json), lock or []
+    if not (nodes or installed or locks):
+        raise InvalidArgument("advisories.nothing", "there is nothing to scan", hint="give --lock FILE or --nodes")
+    order = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
+    target = scanner.pinned(locks)
+    if nodes:
+        with admin(context) as client:
+            told = client.ask(client.advisories.GetInventory, client.advisories_pb.GetInventoryRequest())
+        target += scanner.of_nodes(told, client.cluster)
+    elif installed:
+        target += scanner.of_this_machine(system=system)
+    offline = Offline(path=db, public_key=public_key, days_max=max_age) if db else None
+    with sink.steps() as step:
+        if not offline:
+            step("asking OSV, the package index and NVD, which may take minutes")
+        found = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), order)
+    scanner.show(found, order, sink)
+    if not offline and len(found.doubts) > len(target.gaps):
+        sink.note(f"next: {NO_SOURCE}")
+    exit_by([found.verdict])

@@ -1,0 +1,1 @@
+"""Commands for the certificate authority and the keyring."""

@@ -1,0 +1,1 @@
+"""Commands for nodes, their configuration and their workers."""

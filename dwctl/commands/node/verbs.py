@@ -1,0 +1,232 @@
+"""dwctl node: the cluster's nodes, tokens that let new ones in, and jobs by which they leave."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.node import node_maintenance
+from dwctl.jobs import DryRunFlag, ForceFlag, WaitFlag, run_job
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, cluster_status, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.short_ids import chosen_id
+from dwd.base.units import format_bytes, format_duration, natural
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
+
+app = typer.Typer(no_args_is_help=True)
+app.add_typer(node_maintenance.app)
+
+GROUPS_NAMED_MAX = 12
+NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Its name or id.")]
+
+
+@app.command("list", epilog="Example: dwctl node list")
+def list_(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the nodes with where they are and how they do."""
+    with admin(context) as client:
+        found = cluster_status(client).nodes
+    columns = (
+        "name",
+        Column(name="id", is_id=True),
+        Column(name="state", is_state=True),
+        Column(name="standing", is_state=True),
+        Column(name="zone", rank=2),
+        Column(name="grpc", rank=3),
+        Column(name="s3", rank=1),
+        Column(name="memory", rank=4, is_number=True),
+        Column(name="uptime", rank=2, is_number=True),
+        Column(name="version", rank=0 if len({n.version for n in found if n.version}) > 1 else 3),
+    )
+    rows = (
+        (
+            n.name,
+            n.id,
+            f"{n.state}, full" if n.full else n.state,
+            _standing(n) or "-",
+            n.zone or "-",
+            n.grpc,
+            n.s3,
+            format_bytes(n.memory_bytes) if n.memory_bytes else "-",
+            format_duration(n.uptime_seconds) if n.uptime_seconds else "-",
+            n.version or "-",
+        )
+        for n in sorted(found, key=lambda n: natural(n.name))
+    )
+    output(as_json).table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in found]})
+
+
+@app.command(epilog="Example: dwctl node show n2")
+def show(node: NodeArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show a node: how it does, its devices, the groups it has a replica of."""
+    with admin(context) as client:
+        found = cluster_status(client)
+    names = {one.id: one.name for one in found.nodes}
+    wanted = {name: node_id for node_id, name in names.items()}.get(node)
+    wanted = wanted or chosen_id(node, names, what="node", see="dwctl node list")
+    (shown,) = (one for one in found.nodes if one.id == wanted)
+    devices = [one for one in found.devices if one.node == wanted]
+    groups = [one for one in found.groups if any(member.node == wanted for member in one.members)]
+    document = as_document(shown) | {
+        "devices": [as_document(one) for one in devices],
+        "groups": [one.group for one in groups],
+        "leads": [one.group for one in groups if one.leader == wanted],
+    }
+    output(as_json).value(document, "\n".join(_lines(shown, devices, groups)))
+
+
+@app.command(epilog="Example: dwctl node links")
+def links(context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Test who reaches whom: directly, through a third node, only by small packets, or not at all."""
+    with admin(context) as client:
+        found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
+
+    def those(node: diagnosis_pb2.NodeLinks, state: str) -> str:
+        names = (f"{one.to} via {one.via}" if one.via else one.to for one in node.links if one.state == state)
+        return ", ".join(names) or "-"
+
+    states = ("direct", "indirect", "small-packets", "unreachable")
+    rows = ((node.node, *(those(node, state) for state in states), node.error or "-") for node in found.nodes)
+    output(as_json).table(table("nodes", ("from", *states, "error"), rows), as_document(found))
+
+
+def _standing(node: admin_pb2.NodeInfo) -> str:
+    """Returns what operators have said of the node. "active" gives way to anything else."""
+    said = [node.standing] if node.standing != "active" else []
+    said += ["failed over"] if node.failed_over else []
+    said += ["maintenance"] if node.maintenance_until_unix_ms else []
+    return ", ".join(filter(None, said)) or node.standing
+
+
+def _maintenance(node: admin_pb2.NodeInfo) -> str:
+    if not node.maintenance_until_unix_ms:
+        return ""
+    reason = f": {node.maintenance_reason}" if node.maintenance_reason else ""
+    return f"in maintenance until {when(node.maintenance_until_unix_ms)}{reason}"
+
+
+def _lines(
+    node: admin_pb2.NodeInfo, devices: list[admin_pb2.DeviceInfo], groups: list[admin_pb2.GroupInfo]
+) -> Iterator[str]:
+    """The node for people."""
+    yield f"{node.name}  {node.id}  {node.state}{', ' + _standing(node) if node.standing else ''}"
+    place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
+    led = [str(one.group) for one in groups if one.leader == node.id]
+    facts = (
+        ("place", ", ".join(place)),
+        ("away", _maintenance(node)),
+        ("grpc", node.grpc),
+        ("s3", node.s3),
+        ("admin", node.admin),
+        ("version", node.version),
+        ("uptime", format_duration(node.uptime_seconds) if node.uptime_seconds else ""),
+        ("memory", format_bytes(node.memory_bytes) if node.memory_bytes else ""),
+        ("clock", f"{node.clock_offset_seconds:+.3f} s, it leads no group" if node.clock_off else ""),
+        ("log disk", "slow: it gives away what it leads" if node.disk_slow else ""),
+        ("groups", f"{len(groups)}, leads {', '.join(led[:GROUPS_NAMED_MAX]) if led else 'none'}"),
+    )
+    yield from (f"{name:<9} {value}" for name, value in facts if value)
+    for device in devices:
+        used = f", {format_bytes(device.used_bytes)} used" if device.used_bytes else ""
+        yield f"device    {device.id}  {device.state}  {device.path}{used}"
+
+
+@app.command("join-token", epilog="Example: dwctl node join-token --minutes 30")
+def join_token(
+    minutes: Annotated[int, typer.Option(min=1, max=1_440, help="How long it is good for.")] = 60,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Make a token for one new node: run `dwd join TOKEN` there."""
+    with admin(context) as client:
+        reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
+    sink = output(as_json)
+    sink.value(as_document(reply), reply.token)
+    sink.note(
+        f"good for one node until {when(reply.expires_unix_ms)}\n"
+        "next, on the new node: dwd join TOKEN --config FILE, then dwd run --config FILE"
+    )
+
+
+@app.command(epilog="Example: dwctl node drain n2 --dry-run")
+def drain(
+    node: NodeArgument,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    force: ForceFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Empty a node: its votes and its data go to others, and it serves clients on. Cancelling takes it back."""
+    with admin(context) as client:
+        run_job(client, "node.drain", {"node": node}, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl node undrain n2")
+def undrain(
+    node: NodeArgument,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Take a node back that was drained: votes and data come to it again."""
+    with admin(context) as client:
+        run_job(client, "node.undrain", {"node": node}, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl node replace n2 n7")
+def replace(
+    old: Annotated[str, typer.Argument(metavar="OLD", help="The node that leaves, up or dead: its name or id.")],
+    new: Annotated[str, typer.Argument(metavar="NEW", help="The node that takes its place: its name or id.")],
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    force: ForceFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Put a new node in the place of another, which is then removed. What a dead one held is rebuilt."""
+    with admin(context) as client:
+        run_job(
+            client,
+            "node.replace",
+            {"node": old, "successor": new},
+            dry_run=dry_run,
+            yes=yes,
+            wait=wait,
+            force=force,
+            as_json=as_json,
+            destroys=old,
+        )
+
+
+@app.command(epilog="Example: dwctl node remove n2")
+def remove(
+    node: NodeArgument,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    force: ForceFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Remove a node that is drained, or dead for good: its certificate is refused from then on."""
+    with admin(context) as client:
+        run_job(
+            client,
+            "node.remove",
+            {"node": node},
+            dry_run=dry_run,
+            yes=yes,
+            wait=wait,
+            force=force,
+            as_json=as_json,
+            destroys=node,
+        )

@@ -1,0 +1,1 @@
+"""Commands for buckets, objects, users and access."""

@@ -1,0 +1,305 @@
+"""dwctl object: put, get, list, stat, locate, delete, cp, without an S3 client."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.objects import object_copy, object_versions
+from dwctl.jobs import DryRunFlag, PaceOption, WaitFlag, run_job
+from dwctl.output import Output, confirm, print_bytes
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.escaping import visible
+from dwd.base.limits import CHUNK_BYTES
+from dwd.base.units import format_bytes
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2, placement_pb2
+
+app = typer.Typer(no_args_is_help=True)
+BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
+KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
+
+
+@app.command(epilog="Example: dwctl object put photos cat.jpg ./cat.jpg")
+def put(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    file: Annotated[str, typer.Argument(help="The file to store; - reads standard input.")],
+    content_type: Annotated[str, typer.Option(help="MIME type.")] = "application/octet-stream",
+    if_absent: Annotated[bool, typer.Option("--if-absent", help="Refuse when the key exists (exit 8).")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Store a file as an object."""
+    if file != "-" and not Path(file).is_file():
+        raise NotFound("dwctl.no_such_file", f"no file {file}", hint="give a regular file, or - for standard input")
+    size = None if file == "-" else Path(file).stat().st_size
+    sink = output(as_json)
+    with admin(context) as client, sink.progress() as progress:
+        task = progress.add_task(f"put {visible(key)}", total=size)
+
+        def parts() -> Iterator[admin_pb2.PutObjectRequest]:
+            head = client.pb.PutObjectRequest.Head(
+                bucket=bucket, key=key, size=size, content_type=content_type, only_if_absent=if_absent
+            )
+            yield client.pb.PutObjectRequest(head=head)
+            with sys.stdin.buffer if file == "-" else Path(file).open("rb") as source:
+                while chunk := source.read(CHUNK_BYTES):
+                    yield client.pb.PutObjectRequest(chunk=chunk)
+                    progress.advance(task, len(chunk))
+
+        made = client.change(client.stub.PutObject, parts(), seconds=3600)
+    sink.value(
+        as_document(made), f"stored {made.bucket}/{visible(made.key)}: {format_bytes(made.size)}, etag {made.etag}"
+    )
+
+
+@app.command(epilog="Example: dwctl object get photos cat.jpg ./copy.jpg")
+def get(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Fetch an object; an existing file is replaced only once every byte has arrived and was checked."""
+    sink = output(as_json)
+    with admin(context) as client:
+        parts = client.stream(client.stub.GetObject, client.pb.GetObjectRequest(bucket=bucket, key=key))
+        download(parts, bucket, key, file, sink)
+
+
+def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, file: str, sink: Output) -> None:
+    """Writes an object that arrives to a file, or for - to standard output. Raises Corrupt."""
+    if file == "-":
+        print_bytes(_received(parts, bucket, key, None))
+        return
+    if (target := Path(file)).is_dir():
+        raise InvalidArgument("dwctl.file", f"{target} is a directory", hint="name the file to write")
+    partial = target.parent / f".{target.name}.{os.getpid()}.part"
+    try:
+        with partial.open("wb") as stream, sink.progress() as progress:
+            task = progress.add_task(f"get {visible(key)}", total=None)
+            for chunk in _received(parts, bucket, key, lambda size: progress.update(task, total=size)):
+                stream.write(chunk)
+                progress.advance(task, len(chunk))
+        size = partial.stat().st_size
+        partial.replace(target)
+    finally:
+        partial.unlink(missing_ok=True)
+    sink.value({"bucket": bucket, "key": key, "file": file, "size": size}, f"wrote {file}: {format_bytes(size)}")
+
+
+def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, on_size: object) -> Iterator[bytes]:
+    """Chunks of the object. Raises Corrupt when length or (single-part) MD5 is not what the head said."""
+    expected: admin_pb2.Object | None = None
+    received, digest = 0, hashlib.md5(usedforsecurity=False)
+    for part in parts:
+        if part.HasField("head"):
+            expected = part.head
+            if callable(on_size):
+                on_size(part.head.size)
+        else:
+            received += len(part.chunk)
+            digest.update(part.chunk)
+            yield part.chunk
+    plain = expected is not None and "-" not in expected.etag
+    if expected is None or received != expected.size or (plain and digest.hexdigest() != expected.etag):
+        raise Corrupt(
+            "dwctl.transfer_damaged",
+            f"{bucket}/{visible(key)} did not arrive whole",
+            hint="try again; then `dwctl cluster status`",
+        )
+
+
+@app.command("list", epilog="Example: dwctl object list photos --prefix 2026/")
+def list_(
+    bucket: BucketArgument,
+    prefix: Annotated[str, typer.Option(help="Only keys that start with this.")] = "",
+    delimiter: Annotated[str, typer.Option(help="Roll keys up to the next delimiter, like folders.")] = "",
+    limit: Annotated[int, typer.Option(min=1, help="At most so many.")] = 1_000,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List objects in key order."""
+    objects: list[admin_pb2.Object] = []
+    prefixes: list[str] = []
+    after, truncated = "", True
+    with admin(context) as client:
+        while truncated and len(objects) + len(prefixes) < limit:
+            request = client.pb.ListObjectsRequest(
+                bucket=bucket,
+                prefix=prefix,
+                delimiter=delimiter,
+                after=after,
+                limit=min(1_000, limit - len(objects) - len(prefixes)),
+            )
+            page = client.ask(client.stub.ListObjects, request)
+            objects.extend(page.objects)
+            prefixes.extend(page.prefixes)
+            truncated, after = page.truncated, page.next_after
+    rows = [(format_bytes(o.size), when(o.modified_unix_ms), o.etag, o.key) for o in objects]
+    rows.extend(("-", "-", "-", p) for p in prefixes)
+    columns = (Column(name="size", is_number=True), Column(name="modified", rank=1), Column(name="etag", rank=2), "key")
+    sink = output(as_json)
+    sink.table(
+        table(f"objects in {bucket}", columns, sorted(rows, key=lambda row: row[-1].encode())),
+        {
+            "objects": [as_document(o) for o in objects],
+            "prefixes": prefixes,
+            "truncated": truncated,
+            "next_after": after,
+        },
+    )
+    if truncated:
+        sink.note(f"more than {limit}: raise --limit")
+
+
+@app.command(epilog="Example: dwctl object stat photos cat.jpg")
+def stat(bucket: BucketArgument, key: KeyArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """Show an object's facts."""
+    with admin(context) as client:
+        found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+    rows = [
+        ("bucket", found.bucket),
+        ("key", found.key),
+        ("size", f"{format_bytes(found.size)} ({found.size})"),
+        ("etag", found.etag),
+        ("modified", when(found.modified_unix_ms)),
+        ("content type", found.content_type),
+        ("checksum", found.checksum or "-"),
+        *((f"meta {name}", value) for name, value in sorted(found.metadata.items())),
+    ]
+    output(as_json).table(table("object", ("fact", "value"), rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl object locate photos cat.jpg")
+def locate(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    version_id: Annotated[str, typer.Option(help="A version, instead of the latest.")] = "",
+    offset: Annotated[int, typer.Option(min=0, max=2**62, help="Begin with the block that holds this byte.")] = 0,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show on which nodes the fragments of an object lie, block by block."""
+    with admin(context) as client:
+        request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
+        found = client.ask(client.placement.LocateObject, request)
+    sink = output(as_json)
+    if found.inline:
+        sink.value(as_document(found), f"{bucket}/{visible(key)} has no blocks: its bytes lie in shard {found.shard}")
+        return
+    columns = (
+        Column(name="offset", is_number=True),
+        Column(name="block", is_id=True, rank=2),
+        Column(name="profile", rank=1),
+        Column(name="state", is_state=True),
+        "fragments",
+    )
+    rows = [
+        (str(one.offset), one.block, one.profile, one.state, " ".join(map(_fragment, one.fragments)))
+        for one in found.blocks
+    ]
+    sink.table(table("blocks", columns, rows), as_document(found))
+    if found.next_offset:
+        sink.note(f"more blocks follow: --offset {found.next_offset}")
+
+
+def _fragment(found: placement_pb2.FragmentPlacement) -> str:
+    return (found.node or "-") + ("" if found.state == "up" else f"({found.state})")
+
+
+@app.command(epilog="Example: dwctl object neighbours photos cat.jpg")
+def neighbours(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    block: Annotated[str, typer.Option(help="A block that `dwctl heal list` names with this key.")] = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show which small objects share a block with this one."""
+    with admin(context) as client:
+        request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
+        found = client.ask(client.stub.ListNeighbours, request)
+    sink = output(as_json)
+    if not found.block:
+        sink.value(
+            as_document(found), f"{block} is no shared block" if block else f"{bucket}/{visible(key)} shares no block"
+        )
+        return
+    columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
+    rows = [(str(one.start), format_bytes(one.length), one.key) for one in found.neighbours]
+    sink.table(table("neighbours", columns, rows), as_document(found))
+    alive = f"{format_bytes(found.live_bytes)} of {format_bytes(found.length)} alive"
+    sink.note(f"block {found.block}, {found.profile}: {alive}")
+
+
+@app.command(epilog="Example: dwctl object delete photos cat.jpg; dwctl object delete photos --prefix 2019/ --dry-run")
+def delete(
+    bucket: BucketArgument,
+    key: Annotated[str, typer.Argument(help="The object's key, unless --prefix is given.")] = "",
+    prefix: Annotated[
+        str | None, typer.Option(help="Delete every object whose key starts with this, by a job.")
+    ] = None,
+    all_versions: Annotated[
+        bool, typer.Option("--all-versions", help="With --prefix: also earlier versions, markers and open uploads.")
+    ] = False,
+    pace: PaceOption = 1,
+    dry_run: DryRunFlag = False,
+    wait: WaitFlag = True,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Delete an object (exit 3 if there was none), or all below a prefix. Where versions are kept, they stay."""
+    if bool(key) == (prefix is not None) or (key and all_versions):
+        raise InvalidArgument(
+            "dwctl.key_or_prefix",
+            "say either a key, or --prefix with or without --all-versions",
+            hint=f"`dwctl bucket empty {bucket}` deletes everything",
+        )
+    if prefix is not None:
+        arguments = {"bucket": bucket, "prefix": prefix, "pace": str(pace)}
+        arguments["versions"] = "all" if all_versions else "current"
+        with admin(context) as client:
+            run_job(
+                client,
+                "object.delete",
+                arguments,
+                dry_run=dry_run,
+                yes=yes,
+                wait=wait,
+                as_json=as_json,
+                destroys=bucket,
+            )
+        return
+    if dry_run:
+        with admin(context) as client:
+            found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+        output(as_json).value(as_document(found), f"would delete {bucket}/{visible(key)}: {format_bytes(found.size)}")
+        return
+    confirm(f"Delete {bucket}/{visible(key)}?", yes=yes, name=key, scripts_pass=True)
+    with admin(context) as client:
+        reply = client.change(client.stub.DeleteObject, client.pb.DeleteObjectRequest(bucket=bucket, key=key))
+    if not reply.existed:
+        raise NotFound(
+            "objects.no_such_key",
+            f"no object {key!r} in bucket {bucket!r}",
+            hint=f"dwctl object list {bucket} shows the keys",
+        )
+    output(as_json).value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{visible(key)}")
+
+
+app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)
+app.add_typer(object_versions.app)

@@ -1,0 +1,197 @@
+"""dwctl object cp: files into a bucket, objects into a directory, or objects into another bucket."""
+
+from __future__ import annotations
+
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, output
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import format_bytes, format_duration
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwctl.copying.nodes import Nodes
+    from dwctl.copying.progress import CopyProgress
+    from dwctl.copying.run import Direction
+    from dwctl.output import Output
+
+SCHEME = "dwd://"
+EXAMPLE = (
+    "Example: dwctl object cp -r ./photos dwd://photos/2026; dwctl object cp -r dwd://photos/2026 ./restored; "
+    "dwctl object cp -r dwd://photos dwd://archive/photos"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopySpec:
+    """A copy between this machine and a bucket. `key` is a prefix if it is `recursive`."""
+
+    local: Path
+    bucket: str
+    key: str
+    upward: bool
+    recursive: bool
+    dry_run: bool
+    into_directory: bool
+    """One object that is downloaded keeps its own name, below `local`."""
+
+
+def cp(
+    source: Annotated[str, typer.Argument(help="A file, a directory, or dwd://BUCKET/PREFIX.")],
+    target: Annotated[str, typer.Argument(help="Where its contents go, written the same way.")],
+    recursive: Annotated[bool, typer.Option("--recursive", "-r", help="Copy all that lies below the source.")] = False,
+    parallel: Annotated[int, typer.Option(min=1, max=64, help="Batches or large files under way at once.")] = 4,
+    rate: Annotated[str, typer.Option(help="Between buckets, copy at most so many bytes a second.")] = "",
+    dry_run: DryRunFlag = False,
+    wait: WaitFlag = True,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Copy files and objects. What has the same checksum is left, so a second run goes on where the first ended.
+
+    What differs is replaced, and nothing is deleted. Symbolic links are skipped. A copy between two buckets is a job.
+    """
+    there, here = _place(source, recursive=recursive), _place(target, recursive=recursive)
+    if there is not None and here is not None:
+        if not recursive:
+            raise InvalidArgument("dwctl.cp_recursive", "between buckets, prefixes are copied", hint="say -r")
+        arguments = {"from": "/".join(there), "to": "/".join(here)} | ({"rate": rate} if rate else {})
+        with admin(context) as client:
+            run_job(client, "bucket.copy", arguments, dry_run=dry_run, yes=yes, wait=wait, as_json=as_json)
+        return
+    place = there or here
+    if place is None:
+        raise InvalidArgument("dwctl.cp_no_bucket", "neither side is a bucket", hint=f"write one as {SCHEME}BUCKET")
+    if rate or not wait:
+        raise InvalidArgument(
+            "dwctl.cp_no_job",
+            "--rate and --no-wait are for copies between buckets: only those run in the cluster",
+            hint="leave it out; --parallel 1 makes this copy gentler",
+        )
+    upward = there is None
+    local = Path(source if upward else target)
+    spec = CopySpec(
+        local=local,
+        bucket=place[0],
+        key=place[1],
+        upward=upward,
+        recursive=recursive,
+        dry_run=dry_run,
+        into_directory=target.endswith("/") or local.is_dir(),
+    )
+    with admin(context) as client:
+        _copy(client, spec, parallel, output(as_json))
+
+
+def _place(text: str, *, recursive: bool) -> tuple[str, str] | None:
+    """Returns bucket and key, or None for a path of this machine. A prefix ends in a slash, as a directory would."""
+    if text.startswith("s3://"):
+        raise InvalidArgument(
+            "dwctl.cp_scheme",
+            "s3:// names a bucket of another server",
+            hint=f"write {SCHEME}BUCKET for this cluster, or see `dwctl bucket import`",
+        )
+    if not text.startswith(SCHEME):
+        return None
+    bucket, _, key = text.removeprefix(SCHEME).partition("/")
+    if not bucket or text.encode(errors="replace").decode() != text:
+        raise InvalidArgument("bucket.url", f"not a place: {text[:80]!r}", hint=f"write it like {SCHEME}BUCKET/PREFIX")
+    return bucket, key + "/" if recursive and key and not key.endswith("/") else key
+
+
+def _copy(client: AdminClient, spec: CopySpec, parallel: int, sink: Output) -> None:
+    from dwctl.copying.nodes import Nodes
+    from dwctl.copying.progress import CopyProgress
+    from dwctl.copying.run import run
+
+    began = time.monotonic()
+    client.ask(client.stub.ListObjects, client.pb.ListObjectsRequest(bucket=spec.bucket, limit=1))
+    try:
+        with closing(Nodes(client)) as nodes, sink.progress() as progress:
+            task = progress.add_task("0 files", total=None)
+            tally = CopyProgress(
+                lambda size, files: progress.update(task, advance=size, description=f"{files:,} files")
+            )
+            direction = _upload(spec, nodes, tally) if spec.upward else _download(spec, nodes, tally)
+            counted = None if progress.disable else lambda total: progress.update(task, total=total)
+            run(direction, nodes, tally, parallel=parallel, counted=counted)
+    except KeyboardInterrupt:
+        sink.interrupted("the copy has stopped, and what it copied stays", "the same command goes on from there")
+        raise
+    _tell(tally, spec, time.monotonic() - began, sink)
+    if tally.failed:
+        raise tally.incomplete()
+
+
+def _upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
+    from dwctl.copying.bucket import Bucket
+    from dwctl.copying.tree import Entry, Tree
+    from dwctl.copying.upload import Upload
+
+    if not (spec.local.is_dir() if spec.recursive else spec.local.is_file()):
+        kind = "directory" if spec.recursive else "file"
+        told = f"{spec.local} is no {kind}" if spec.local.exists() else f"there is no {kind} {spec.local}"
+        raise NotFound("dwctl.no_such_file", told, hint="give a directory with -r, a file without")
+    root, key, only = spec.local, spec.key, None
+    if not spec.recursive:
+        file = spec.local.resolve()
+        root, only = file.parent, Entry(path=file.name, size=file.stat().st_size)
+        key += spec.local.name if key[-1:] in {"", "/"} else ""
+    return Upload(tree=Tree(root), bucket=Bucket(nodes, spec.bucket, key), tally=tally, dry_run=spec.dry_run, only=only)
+
+
+def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
+    from dwctl.copying.bucket import Bucket
+    from dwctl.copying.download import Download
+    from dwctl.copying.run import Item
+    from dwctl.copying.tree import Tree
+
+    bucket, root, only = Bucket(nodes, spec.bucket, spec.key), spec.local, None
+    if not spec.recursive:
+        listed = bucket.find(spec.key)
+        if listed is None:
+            raise NotFound(
+                "objects.no_such_key", f"no object {spec.key!r} in bucket {spec.bucket}", hint="say -r for a prefix"
+            )
+        root, name = (root, spec.key.rpartition("/")[2]) if spec.into_directory else (root.parent, root.name)
+        only = Item(path=name, key=spec.key, size=listed.size, listed=listed)
+    elif spec.key and next(bucket.objects(), None) is None:
+        raise NotFound(
+            "objects.no_such_key",
+            f"no key of bucket {spec.bucket} begins with {spec.key!r}",
+            hint=f"see `dwctl object list {spec.bucket} --delimiter /`",
+        )
+    try:
+        if not spec.dry_run:
+            root.mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        raise InvalidArgument(
+            "dwctl.no_directory", f"{root} cannot be a directory: {error.strerror}", hint="name another one"
+        ) from error
+    return Download(tree=Tree(root), bucket=bucket, tally=tally, dry_run=spec.dry_run, only=only)
+
+
+def _tell(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> None:
+    amount = f"{tally.copied:,} file{'' if tally.copied == 1 else 's'}, {format_bytes(tally.copied_bytes)}"
+    told = [f"would copy {amount}" if spec.dry_run else f"copied {amount} in {format_duration(seconds)}"]
+    told += [f"{tally.same:,} unchanged"] if tally.same else []
+    told += [f"skipped {tally.skipped:,} (symbolic links, special files)"] if tally.skipped else []
+    document = {
+        "dry_run": spec.dry_run,
+        "copied": tally.copied,
+        "copied_bytes": tally.copied_bytes,
+        "unchanged": tally.same,
+        "skipped": tally.skipped,
+        "failed": tally.failed,
+        "troubles": [{"path": path, "why": why} for path, why in tally.troubles],
+        "seconds": round(seconds, 3),
+    }
+    sink.value(document, "; ".join(told))

@@ -1,0 +1,1 @@
+"""Commands for Raft groups and their members."""

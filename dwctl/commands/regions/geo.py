@@ -1,0 +1,278 @@
+"""dwctl geo: how objects travel between regions."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.regions import geo_bucket, geo_conflict
+from dwctl.jobs import DryRunFlag, WaitFlag, run_job
+from dwctl.live_view import follow, show
+from dwctl.output import confirm, print_line
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Table, for_terminal
+from dwctl.views import geo_page
+from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument
+from dwd.base.exits import Exit
+from dwd.base.quantities import parse_duration
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import geo_pb2
+
+app = typer.Typer(no_args_is_help=True)
+dead_letters = typer.Typer(name="dead-letters", help="Changes that another region has refused.", no_args_is_help=True)
+app.add_typer(geo_conflict.app)
+app.add_typer(dead_letters)
+app.command(epilog=geo_bucket.EXAMPLE)(geo_bucket.bucket)
+app.command(epilog="Example: dwctl geo consistency photos quorum")(geo_bucket.consistency)
+
+COMPARE_SECONDS = 300.0
+"""For one slice of a comparison, which may cross a slow link many times."""
+WAIT_SECONDS_MIN = 0.5
+DIFFERENCES_MAX = 100
+"""Named for each bucket and region."""
+_SOUND = frozenset({"current", "sending", "throttled", "waiting"})
+
+BucketArgument = Annotated[str, typer.Argument(help="Only this bucket.", show_default=False)]
+KeyArgument = Annotated[str, typer.Argument(help="Only this key.", show_default=False)]
+RegionOption = Annotated[str, typer.Option(help="Only this other region.", show_default=False)]
+
+
+@app.command(epilog="Example: dwctl geo status --watch")
+def status(
+    watch: Annotated[bool, typer.Option("--watch", "-w", help="Refresh until interrupted.")] = False,
+    check: Annotated[
+        bool, typer.Option("--check", help="Exit 1 if a link is cut, paused, far behind or has dead letters.")
+    ] = False,
+    max_lag: Annotated[float, typer.Option(min=0, help="The seconds of lag that --check accepts.")] = 60,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show what each other region lacks of this one, and why it waits."""
+    sink = output(as_json)
+    if watch and check:
+        raise InvalidArgument("dwctl.usage", "--watch never ends, so it has no exit code", hint="leave one of them out")
+    if watch:
+        console, answers = sink.console(), follow(lambda: admin(context), _ask_status)
+        if console.is_terminal and not as_json:
+            show(console, answers, lambda found, _: for_terminal(geo_page.links(found), console.width))
+        for answer in answers:
+            if isinstance(answer, DwError):
+                sink.error(answer)
+            else:
+                sink.table(geo_page.links(answer), as_document(answer))
+        return
+    with admin(context) as client:
+        found = _ask_status(client)
+    sink.table(geo_page.links(found), as_document(found))
+    if check and any(link.state not in _SOUND or link.lag.seconds > max_lag for link in found.links):
+        raise typer.Exit(Exit.FAILED)
+
+
+@app.command(epilog="Example: dwctl geo lag photos 2026/cat.jpg")
+def lag(
+    bucket: BucketArgument = "",
+    key: KeyArgument = "",
+    by_shard: Annotated[bool, typer.Option("--by-shard", help="Show each shard of a bucket by itself.")] = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show which buckets are behind in other regions, or which regions have the versions of one key."""
+    with admin(context) as client:
+        if key:
+            changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
+            _print_some(geo_page.changes("other region holds the bucket", changes.changes), changes, as_json=as_json)
+        else:
+            found = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
+            _print_some(geo_page.backlogs(found), found, as_json=as_json)
+
+
+@dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
+def list_(
+    bucket: BucketArgument = "",
+    key: KeyArgument = "",
+    region: RegionOption = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the refused changes with their reasons. They are tried again every ten minutes, and never dropped."""
+    with admin(context) as client:
+        found = client.ask(
+            client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
+        )
+    _print_some(geo_page.changes("dead letters", found.changes), found, as_json=as_json)
+
+
+@dead_letters.command(epilog="Example: dwctl geo dead-letters retry photos")
+def retry(
+    bucket: BucketArgument = "",
+    key: KeyArgument = "",
+    region: RegionOption = "",
+    force: Annotated[
+        bool, typer.Option("--force", help="Also send what may have been deleted there. Quotas and locks still hold.")
+    ] = False,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Send refused changes again now."""
+    if force:
+        confirm("Objects that other regions deleted long ago may come back. Force them in?", yes=yes)
+    with admin(context) as client:
+        which = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
+        done = client.change(
+            client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=which, force=force)
+        )
+    output(as_json).value(as_document(done), f"dead letters being sent again: {done.retried}\nnext: dwctl geo status")
+
+
+@app.command(epilog="Example: dwctl geo verify photos --region us")
+def verify(
+    bucket: BucketArgument = "", region: RegionOption = "", context: ContextOption = None, as_json: JsonFlag = False
+) -> None:
+    """Prove by Merkle roots that the regions hold the same versions; else name those that differ, and exit 1."""
+    with admin(context) as client:
+        found = _compare(client, bucket, region, mend=False)
+    if bucket and not found.comparisons:
+        raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
+    _print_comparisons(found, as_json=as_json)
+    verdicts = {geo_page.verdict(one) for one in found.comparisons} - {"equal"}
+    if verdicts == {"under way"}:
+        output(as_json).note("nothing is lost: changes are merely under way; `dwctl geo sync --wait` waits for them")
+    if any(one.missing for one in found.comparisons):
+        output(as_json).note("`dwctl geo sync --wait` has what is missing sent again")
+    if verdicts:
+        raise typer.Exit(Exit.FAILED)
+
+
+@app.command(epilog="Example: dwctl geo sync --wait")
+def sync(
+    bucket: BucketArgument = "",
+    region: RegionOption = "",
+    wait: Annotated[bool, typer.Option("--wait", help="Return when all that was written before has arrived.")] = False,
+    timeout: Annotated[str, typer.Option(metavar="TIME", help="When --wait gives up, like 30s or 10m.")] = "1h",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Compare with the other regions now, and send again what either side has lost. Exit 1 where that is not enough."""
+    sink, began = output(as_json), time.monotonic()
+    seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
+    with admin(context) as client:
+        first = found = _compare(client, bucket, region, mend=True)
+        pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
+        if missing := sum(one.missing for one in first.comparisons):
+            sink.note(f"missing versions being sent again: {missing}")
+        while wait and (awaited := _awaited(found, first.began_unix_ms)):
+            if time.monotonic() - began >= seconds:
+                raise DeadlineExceeded(
+                    "dwctl.not_in_sync", f"still waiting for {awaited}", hint="see `dwctl geo status`"
+                )
+            if found is first:
+                sink.note(f"waiting for {awaited}")
+            time.sleep(pause)
+            found = _compare(client, bucket, region, mend=True)
+    _print_comparisons(found, as_json=as_json)
+    if any(one.trouble or one.refused or one.damaged for one in found.comparisons):
+        raise typer.Exit(Exit.FAILED)
+
+
+@app.command("drop-copies", epilog="Example: dwctl geo drop-copies photos --dry-run")
+def drop_copies(
+    bucket: Annotated[str, typer.Argument(help="A bucket that this region was taken out of.")],
+    force: Annotated[bool, typer.Option("--force", help="Also drop copies that no holder has or remembers.")] = False,
+    dry_run: DryRunFlag = False,
+    yes: YesFlag = False,
+    wait: WaitFlag = True,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Compare this region's copies of a bucket with its holders, and drop them. That also starts by itself."""
+    with admin(context) as client:
+        arguments = {"bucket": bucket}
+        run_job(client, "bucket.leave", arguments, dry_run=dry_run, yes=yes, wait=wait, force=force, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl geo bandwidth us 'Mon-Fri 08:00-18:00 50MB/s' 200MB/s")
+def bandwidth(
+    region: Annotated[str, typer.Argument(help="The destination.", show_default=False)] = "",
+    rules: Annotated[
+        list[str] | None, typer.Argument(help="Days, hours in UTC and a rate, or a rate alone; or unlimited.")
+    ] = None,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show or replace the limits on the bytes that this region sends. The first rule that applies holds."""
+    with admin(context) as client:
+        if rules:
+            schedule = "" if rules == ["unlimited"] else "; ".join(rules)
+            request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
+            found = client.change(client.geo.SetBandwidth, request)
+        else:
+            found = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
+    output(as_json).table(geo_page.limits(found), as_document(found))
+
+
+def _ask_status(client: AdminClient) -> geo_pb2.GeoStatusReply:
+    return client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest())
+
+
+def _compare(client: AdminClient, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
+    """Returns all slices as one reply, with one comparison for each bucket and region."""
+    call, method = (client.change, client.geo.SyncRegions) if mend else (client.ask, client.geo.VerifyRegions)
+    request = client.geo_pb.CompareRegionsRequest(bucket=bucket, region=region)
+    found: dict[tuple[str, str], geo_pb2.BucketComparison] = {}
+    began = 0
+    while True:
+        reply: geo_pb2.CompareRegionsReply = call(method, request, seconds=COMPARE_SECONDS)
+        began, request.next = began or reply.began_unix_ms, reply.next
+        for one in reply.comparisons:
+            if (one.by_rules or not one.equal) and (earlier := found.get((one.bucket, one.region))) is not None:
+                _add(one, earlier)
+            found[one.bucket, one.region] = one
+        if not reply.next:
+            return type(reply)(comparisons=[found[pair] for pair in sorted(found)], began_unix_ms=began)
+
+
+def _add(one: geo_pb2.BucketComparison, earlier: geo_pb2.BucketComparison) -> None:
+    one.equal &= earlier.equal
+    one.under_way += earlier.under_way
+    one.missing += earlier.missing
+    one.refused += earlier.refused
+    one.damaged += earlier.damaged
+    one.oldest_unix_ms = min(filter(None, (one.oldest_unix_ms, earlier.oldest_unix_ms)), default=0)
+    one.differences.extend(earlier.differences)
+    one.differences.sort(key=lambda change: change.state == "under way")
+    del one.differences[DIFFERENCES_MAX:]
+
+
+def _awaited(found: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
+    """Names the first thing to wait for. Later writes are none, or a busy bucket would never be done."""
+    for one in found.comparisons:
+        if one.trouble:
+            return f"region {one.region}: {one.trouble}"
+        if 0 < one.oldest_unix_ms <= began_unix_ms:
+            return f"changes of {one.bucket} to or from {one.region}: {one.missing + one.under_way}"
+    return ""
+
+
+def _print_comparisons(found: geo_pb2.CompareRegionsReply, *, as_json: bool) -> None:
+    sink, equal = output(as_json), all(one.equal for one in found.comparisons)
+    document = {"equal": equal, "comparisons": [as_document(one) for one in found.comparisons]}
+    sink.table(geo_page.comparisons(found.comparisons), document)
+    differences = [change for one in found.comparisons for change in one.differences]
+    if differences and not as_json:
+        print_line("")
+        sink.table(geo_page.changes("differences", sorted(differences, key=lambda one: (one.bucket, one.key))), {})
+    if any(one.by_rules for one in found.comparisons):
+        sink.note("roots differ where rules leave objects out: those buckets were compared version by version")
+    if any(one.refused for one in found.comparisons):
+        sink.note("for what is refused, see `dwctl geo dead-letters list` in the region that sends it")
+
+
+def _print_some(rows: Table, found: geo_pb2.GeoChanges | geo_pb2.GeoLagReply, *, as_json: bool) -> None:
+    output(as_json).table(rows, as_document(found))
+    if found.more:
+        output(as_json).note("there are more than these")

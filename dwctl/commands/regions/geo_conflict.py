@@ -1,0 +1,345 @@
+"""dwctl geo conflict: writes that lost against concurrent ones of other regions."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Iterator
+from enum import StrEnum
+from itertools import islice
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
+from dwctl.output import confirm
+from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, as_document, output
+from dwctl.tables import Column, table
+from dwctl.text import when
+from dwd.base.conflict_keys import original_key
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.escaping import shell_word, visible
+from dwd.base.replication import Strategy
+from dwd.base.units import format_bytes
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import conflicts_pb2 as pb
+
+app = typer.Typer(name="conflict", help="Writes that lost against another region's.", no_args_is_help=True)
+IdOption = Annotated[str, typer.Option("--id", help="Which conflict, where the key has several.")]
+PrefixOption = Annotated[str, typer.Option(help="Only keys that begin with this.")]
+RegionOption = Annotated[str, typer.Option(help="Only losers that were written in this region.")]
+LimitOption = Annotated[int, typer.Option(min=1, max=100_000, help="At most so many conflicts.")]
+HookOption = Annotated[str, typer.Option(help="For merged: REMOTE or REMOTE/PATH, instead of the bucket's hook.")]
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="List what would be resolved; change nothing.")]
+
+
+class Side(StrEnum):
+    """What can be fetched."""
+
+    CURRENT = "current"
+    LOSER = "loser"
+
+
+class Choice(StrEnum):
+    """What can be kept."""
+
+    CURRENT = "current"
+    LOSER = "loser"
+    BOTH = "both"
+    MERGED = "merged"
+
+
+_QUESTIONS = {
+    Choice.CURRENT: "Delete the losing write",
+    Choice.LOSER: "Overwrite the current object with the losing write",
+    Choice.BOTH: "Make a new object of the losing write",
+    Choice.MERGED: "Replace both writes with the answer of the hook",
+}
+_MEANINGS: dict[str, str] = {
+    Strategy.LAST_WRITER: "the later write wins, and the other is kept for {days} days",
+    Strategy.PRIORITY: "the region with the higher priority wins, and the other write is kept for {days} days",
+    Strategy.MANUAL: "the later write is served, and the other waits for an operator",
+    Strategy.MERGE: "the hook {hook} makes one object of both writes",
+    Strategy.KEEP_ALL: "the later write wins, and the other gets a key of its own",
+}
+
+
+@app.command("list", epilog="Example: dwctl geo conflict list photos --prefix 2026/ --region us")
+def list_(
+    bucket: Annotated[str, typer.Argument(help="The bucket; without one, all are counted.")] = "",
+    prefix: PrefixOption = "",
+    region: RegionOption = "",
+    limit: LimitOption = 1_000,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """List the open conflicts of a bucket, or the buckets that have some."""
+    if not bucket and (prefix or region):
+        raise InvalidArgument("dwctl.conflict_filter", "--prefix and --region need a bucket", hint="name one")
+    sink = output(as_json)
+    with admin(context) as client:
+        if not bucket:
+            counts = client.ask(client.conflicts.CountConflicts, client.conflicts_pb.CountConflictsRequest())
+            heads = ("bucket", Column(name="open", is_number=True), Column(name="size", is_number=True), "strategy")
+            counted = ((b.bucket, str(b.open), format_bytes(b.bytes), b.strategy) for b in counts.buckets)
+            sink.table(table("conflicts", heads, counted), as_document(counts))
+            return
+        found = list(islice(_matching(client, bucket, prefix, region), limit + 1))
+    columns = ("key", "id", Column(name="current", rank=2), Column(name="loser", rank=1), "outlook")
+    rows = ((c.key, c.id, _in_a_cell(c.current), _in_a_cell(c.loser), _outlook(c)) for c in found[:limit])
+    document = {"conflicts": [as_document(one) for one in found[:limit]], "more": len(found) > limit}
+    sink.table(table("conflicts", columns, rows), document)
+    if len(found) > limit:
+        sink.note("there are more: raise --limit, or narrow them down with --prefix")
+
+
+@app.command(epilog="Example: dwctl geo conflict show photos 2026/index.json")
+def show(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    id_: IdOption = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show both sides of a conflict, and how their metadata and first bytes differ."""
+    with admin(context) as client:
+        found = _one(client, bucket, key, id_)
+    lines = [f"conflict {found.id} of {bucket}/{key}: {_outlook(found)}"]
+    sides = (("-", "current", found.current), ("+", "loser", found.loser))
+    for sign, name, side in sides:
+        facts = (_in_a_cell(side), side.etag and f"etag {side.etag}", side.checksum)
+        lines.append(f"{sign} {name:<8} {', '.join(filter(None, facts))}")
+    lines += ["", "metadata:" if found.differing else "metadata: the same"]
+    for name in found.differing:
+        lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
+    compared = difflib.ndiff(_preview(found.current), _preview(found.loser))
+    lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
+    sink = output(as_json)
+    sink.value(as_document(found), "\n".join(map(visible, lines)))
+    which = f"{bucket} {shell_word(key)} --id {found.id} --seen {found.seen}"
+    sink.note(f"next: dwctl geo conflict resolve {which} --keep SIDE, which is current, loser, both or merged")
+
+
+@app.command(epilog="Example: dwctl geo conflict get photos 2026/index.json lost.json --side loser")
+def get(
+    bucket: BucketArgument,
+    key: KeyArgument,
+    file: Annotated[str, typer.Argument(help="Where to write it; - writes standard output.")] = "-",
+    side: Annotated[Side, typer.Option(help="Which side to fetch.")] = Side.LOSER,
+    id_: IdOption = "",
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Fetch the bytes of one side of a conflict."""
+    with admin(context) as client:
+        request = client.conflicts_pb.GetConflictSideRequest(
+            bucket=bucket, key=key, id=id_, current=side is Side.CURRENT
+        )
+        download(client.stream(client.conflicts.GetConflictSide, request), bucket, key, file, output(as_json))
+
+
+@app.command(epilog="Example: dwctl geo conflict resolve photos --all --region us --keep both --dry-run")
+def resolve(
+    bucket: BucketArgument,
+    keep: Annotated[Choice, typer.Option(help="What stays. With both, the loser gets a key of its own.")],
+    key: Annotated[str, typer.Argument(help="The object's key; or say --all.")] = "",
+    id_: IdOption = "",
+    seen: Annotated[str, typer.Option(help="As `show` printed it: refuse if the object was changed since.")] = "",
+    suffix: Annotated[str, typer.Option(help="Ends the loser's new key, instead of .conflict-REGION-ID.")] = "",
+    all_: Annotated[bool, typer.Option("--all", help="All conflicts that --prefix and --region let through.")] = False,
+    prefix: PrefixOption = "",
+    region: RegionOption = "",
+    limit: LimitOption = 10_000,
+    hook: HookOption = "",
+    dry_run: DryRunOption = False,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Close conflicts in all regions. One whose object changes meanwhile stays open."""
+    if all_ == bool(key) or any((id_, seen) if all_ else (prefix, region)):
+        hint = "--id and --seen go with a key; --prefix and --region go with --all"
+        raise InvalidArgument("dwctl.conflict_filter", "name either one key or --all", hint=hint)
+    with admin(context) as client:
+        found = (
+            list(islice(_matching(client, bucket, prefix, region), limit + 1))
+            if all_
+            else [_one(client, bucket, key, id_)]
+        )
+        found, more = found[:limit], len(found) > limit
+        if found and not dry_run:
+            confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts of {bucket}?", yes=yes)
+        wishes = [
+            client.conflicts_pb.ResolveConflictRequest(
+                bucket=bucket, key=one.key, id=one.id, seen=seen or one.seen, keep=keep.value, suffix=suffix, hook=hook
+            )
+            for one in found
+        ]
+        _carry_out(client, wishes, bulk=all_, more=more, dry_run=dry_run, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl geo conflict replay photos 2026/index.json --prefix 2026/ --dry-run")
+def replay(
+    bucket: BucketArgument,
+    key: Annotated[str, typer.Argument(help="The key whose latest decision is repeated, as `log` lists it.")],
+    id_: Annotated[str, typer.Option("--id", help="An earlier decision about that key.")] = "",
+    prefix: PrefixOption = "",
+    limit: LimitOption = 10_000,
+    hook: HookOption = "",
+    dry_run: DryRunOption = False,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Repeat a decision on the open conflicts between the same two regions.
+
+    Where one region's side was kept, that region's side is kept again, be it the current one or the loser. Keys that
+    were written or deleted after their conflict are left alone.
+    """
+    with admin(context) as client:
+        model = _decision(client, bucket, key, id_)
+        regions = {model.loser_region, model.current_region}
+        untouched = (one for one in _matching(client, bucket, prefix, "") if not one.overtaken)
+        found = list(islice((one for one in untouched if {one.loser.region, one.current.region} == regions), limit + 1))
+        favoured = {"current": model.current_region, "loser": model.loser_region}.get(model.kept)
+        suffix = "" if original_key(model.new_key) else model.new_key.removeprefix(key)
+        wishes = [
+            client.conflicts_pb.ResolveConflictRequest(
+                bucket=bucket, key=one.key, id=one.id, seen=one.seen, keep=_like(model, one), suffix=suffix, hook=hook
+            )
+            for one in found[:limit]
+        ]
+        if wishes and not dry_run:
+            what = f"Keep only the side of region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
+            confirm(f"{what} in all regions, for {len(wishes)} of the conflicts of {bucket}?", yes=yes)
+        _carry_out(client, wishes, bulk=True, more=len(found) > limit, dry_run=dry_run, as_json=as_json)
+
+
+@app.command(epilog="Example: dwctl geo conflict log photos")
+def log(bucket: BucketArgument, context: ContextOption = None, as_json: JsonFlag = False) -> None:
+    """List the latest decisions that were made in this region, and who made them."""
+    with admin(context) as client:
+        request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
+        found = client.ask(client.conflicts.ListConflictDecisions, request)
+    rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _kept(d)) for d in found.decisions)
+    columns = ("when", "who", "key", Column(name="id", rank=1), "decision")
+    output(as_json).table(table("decisions", columns, rows), as_document(found))
+
+
+@app.command(epilog="Example: dwctl geo conflict strategy carts merge --hook shop/merge-carts")
+def strategy(
+    bucket: BucketArgument,
+    name: Annotated[
+        Strategy | None, typer.Argument(metavar="[STRATEGY]", help=f"One of {', '.join(Strategy)}.")
+    ] = None,
+    hook: Annotated[str, typer.Option(help="For merge: REMOTE or REMOTE/PATH. Add the remote in every region.")] = "",
+    keep_days: Annotated[int | None, typer.Option(min=1, max=3_650, help="How long a loser is kept.")] = None,
+    yes: YesFlag = False,
+    context: ContextOption = None,
+    as_json: JsonFlag = False,
+) -> None:
+    """Show or set what becomes of a bucket's conflicts, in all regions. It applies to open ones too."""
+    with admin(context) as client:
+        messages = client.conflicts_pb
+        if name or hook or keep_days:
+            confirm(f"Apply this to all conflicts of {bucket}, the open ones too?", yes=yes)
+            wish = messages.SetConflictStrategyRequest(bucket=bucket, strategy=name, hook=hook, keep_days=keep_days)
+            found = client.change(client.conflicts.SetConflictStrategy, wish)
+        else:
+            found = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
+    meaning = _MEANINGS.get(found.strategy, "").format(days=found.keep_days, hook=found.hook)
+    arbiter = f"region {found.arbiter} carries it out" if found.arbiter else "no region is active to carry it out"
+    output(as_json).value(as_document(found), f"{bucket}: {found.strategy}: {meaning}; {arbiter}")
+    if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
+        output(as_json).note("a loser is kept even if a client deletes it in a region that is cut off or lags")
+    elif name is Strategy.MANUAL:
+        output(as_json).note("losers take space until they are resolved, and count against quotas")
+
+
+def _carry_out(
+    client: AdminClient,
+    wishes: list[pb.ResolveConflictRequest],
+    *,
+    bulk: bool,
+    more: bool,
+    dry_run: bool,
+    as_json: bool,
+) -> None:
+    """Resolves one conflict after another, and prints what became of each. In `bulk` it goes on past refusals."""
+    results: list[tuple[str, str, str]] = []
+    sink, left = output(as_json), 0
+    for wish in wishes:
+        result = f"would keep {wish.keep}"
+        try:
+            if not dry_run:
+                result = _kept(client.change(client.conflicts.ResolveConflict, wish))
+        except (Busy, Conflict, InvalidArgument, NotFound) as error:
+            if not bulk:
+                raise
+            result, left = f"refused: {error.message}", left + 1
+        results.append((wish.key, wish.id, result))
+    columns = ("key", "id", "result")
+    document = {"conflicts": [dict(zip(columns, row, strict=True)) for row in results], "refused": left, "more": more}
+    sink.table(table("conflicts", columns, results), document)
+    if not results:
+        sink.note("no open conflict matches")
+    if more:
+        sink.note("there are more: run it again, or raise --limit")
+    if left:
+        sink.note(f"{left} of {len(results)} were refused: `dwctl geo conflict show` tells how they stand")
+        raise typer.Exit(1)
+
+
+def _decision(client: AdminClient, bucket: str, key: str, id_: str) -> pb.ConflictOutcome:
+    request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
+    for one in client.ask(client.conflicts.ListConflictDecisions, request).decisions:
+        if one.key == key and id_ in {"", one.id}:
+            return one
+    hint = f"ask the region that made it: `dwctl geo conflict log {bucket}` shows what each remembers"
+    raise NotFound("dwctl.no_such_decision", "this region remembers no such decision", hint=hint)
+
+
+def _like(model: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
+    """Returns what to keep of a conflict between the model's regions, which may have changed sides."""
+    swapped = {"current": "loser", "loser": "current"}.get(model.kept, model.kept)
+    return model.kept if conflict.loser.region == model.loser_region else swapped
+
+
+def _one(client: AdminClient, bucket: str, key: str, id_: str) -> pb.ConflictInfo:
+    request = client.conflicts_pb.ShowConflictRequest(bucket=bucket, key=key, id=id_)
+    return client.ask(client.conflicts.ShowConflict, request)
+
+
+def _matching(client: AdminClient, bucket: str, prefix: str, region: str) -> Iterator[pb.ConflictInfo]:
+    after = ""
+    while True:
+        request = client.conflicts_pb.ListConflictsRequest(bucket=bucket, prefix=prefix, region=region, after=after)
+        page = client.ask(client.conflicts.ListConflicts, request)
+        yield from page.conflicts
+        after = page.next_after
+        if not after:
+            return
+
+
+def _in_a_cell(side: pb.ConflictSide) -> str:
+    what = "deleted" if side.deleted else format_bytes(side.size)
+    return f"{side.region}, {when(side.written_unix_ms)}, {what}" if side.region else what
+
+
+def _outlook(conflict: pb.ConflictInfo) -> str:
+    return f"{conflict.outlook} {when(conflict.expires_unix_ms)}" if conflict.expires_unix_ms else conflict.outlook
+
+
+def _kept(outcome: pb.ConflictOutcome) -> str:
+    return f"kept {outcome.kept}" + (f", the loser as {outcome.new_key}" if outcome.new_key else "")
+
+
+def _preview(side: pb.ConflictSide) -> list[str]:
+    if side.no_preview:
+        return [f"({side.no_preview})"]
+    text = side.preview.decode(errors="replace")
+    if "\0" in text or "\N{REPLACEMENT CHARACTER}" in text[:-1]:  # the last character may be cut in two
+        return [f"(binary) {side.preview[:24].hex(' ')}"]
+    rest = side.size - len(side.preview)
+    return text.expandtabs().splitlines() + ([f"({format_bytes(rest)} more)"] if rest else [])

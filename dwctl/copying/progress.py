@@ -1,0 +1,94 @@
+"""Tracks the progress of a copy across all its threads."""
+
+from __future__ import annotations
+
+import errno
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from dwctl.copying.tree import reason
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, StorageFailed
+
+NAMED_MAX = 10
+TROUBLES_MAX = 1_000
+"""This many failures suggest a common cause, and end the copy."""
+_OF_ONE_FILE = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
+_OF_ALL = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
+_DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS})
+
+
+class CopyProgress:
+    """The counters of a copy. `show` receives the bytes processed since its last call, and the total of files."""
+
+    def __init__(self, show: Callable[[int, int], None]) -> None:
+        self.copied = self.copied_bytes = self.same = self.skipped = self.failed = 0
+        self.troubles: list[tuple[str, str]] = []
+        """The first failures, each a name and a reason."""
+        self._show = show
+        self._lock = threading.Lock()
+
+    def passed(self, size: int) -> None:
+        self._show(size, self.copied + self.same + self.failed)
+
+    def count_copied(self, size: int) -> None:
+        with self._lock:
+            self.copied += 1
+            self.copied_bytes += size
+
+    def count_same(self) -> None:
+        with self._lock:
+            self.same += 1
+
+    def count_skipped(self) -> None:
+        with self._lock:
+            self.skipped += 1
+
+    def count_failed(self, name: str, why: str) -> None:
+        """Raises DwError past TROUBLES_MAX."""
+        with self._lock:
+            self.failed += 1
+            if len(self.troubles) < NAMED_MAX:
+                self.troubles.append((name.encode(errors="backslashreplace").decode(), why))
+        if self.failed > TROUBLES_MAX:
+            raise self.incomplete()
+
+    @contextmanager
+    def of_one(self, name: str) -> Iterator[None]:
+        """Counts a failure that concerns this file alone, and lets the copy go on. Raises all others."""
+        try:
+            yield
+        except OSError as error:
+            if error.errno in _DISK_FULL:
+                raise StorageFailed(
+                    "dwctl.cannot_write",
+                    f"{name!r} cannot be written: {reason(error)}",
+                    hint="make room, then give the same command again",
+                ) from error
+            self.count_failed(name, reason(error))
+        except _OF_ONE_FILE as error:
+            if error.code in _OF_ALL:
+                raise
+            self.count_failed(name, error.message)
+
+    def incomplete(self) -> DwError:
+        named = "".join(f"\n  {name!r}: {why}" for name, why in self.troubles)
+        return DwError(
+            "dwctl.copy_incomplete",
+            f"{self.failed:,} could not be copied{named}",
+            hint="mend the cause and give the same command again: it copies only what is missing",
+            failed=self.failed,
+        )
+
+
+class Meter:
+    """Reports one file's bytes to `CopyProgress`. Each byte counts once, however often it is sent."""
+
+    def __init__(self, tally: CopyProgress) -> None:
+        self._tally = tally
+        self._told = 0
+
+    def reach(self, position: int) -> None:
+        if position > self._told:
+            self._tally.passed(position - self._told)
+            self._told = position

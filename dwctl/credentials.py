@@ -1,0 +1,243 @@
+"""Loads the operator's certificate, key and trusted authorities, and validates them before connecting.
+
+grpc aborts the process on an unreadable PEM file, and reports every other problem as an unreachable node. So this
+module checks all that it can without a connection. Exit codes: 2 for invalid files, 7 for a certificate that no node
+would accept.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dwctl.context import ClusterContext
+from dwctl.text import when
+from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
+from dwd.base.escaping import shell_word
+from dwd.base.user_files import read_keys
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+ANEW = "have a new certificate made: `dwctl operator add NAME --out DIR` by an admin, or `dwd operator-issue` on a node"
+CLOCK = "if the time shown is wrong, set this machine's clock"
+_IDENTITY = re.compile(r"spiffe://([0-9a-f]{32})/([a-z]+)/([^/]+)")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Credentials:
+    """Client credentials in PEM. The key never appears in a repr. The role is not here: the cluster stores it."""
+
+    cluster_id: str
+    name: str
+    begins_unix_ms: int
+    ends_unix_ms: int
+    is_of_present_authority: bool
+    """False once the cluster signs with a new authority. The old certificate will then soon be refused."""
+    authority: bytes
+    certificate: bytes
+    key: bytes = field(repr=False)
+
+    def seconds_left(self, now_ms: int) -> float:
+        return (self.ends_unix_ms - now_ms) / 1000
+
+    def is_due(self, now_ms: int) -> bool:
+        """Returns whether to renew: two thirds of the lifetime have passed, or the authority was replaced."""
+        past = (now_ms - self.begins_unix_ms) * 3 >= (self.ends_unix_ms - self.begins_unix_ms) * 2
+        return past or not self.is_of_present_authority
+
+
+def now_unix_ms() -> int:
+    return int(time.time() * 1000)
+
+
+def load_credentials(context: ClusterContext, *, now_ms: int | None = None) -> Credentials:
+    """Returns the operator's credentials once they have passed every local check.
+
+    Raises InvalidArgument (missing, empty or damaged file), PermissionDenied (a key that others can read),
+    Unauthenticated (mismatched, from another cluster, expired, not yet valid).
+    """
+    papers = read_credentials(context)
+    check_dates(papers, now_unix_ms() if now_ms is None else now_ms)
+    return papers
+
+
+def read_credentials(context: ClusterContext) -> Credentials:
+    """Returns the credentials without checking their dates. Otherwise raises as `load_credentials` does."""
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    if context.token is not None:
+        raise InvalidArgument(
+            "context.no_certificate",
+            "this context calls with a token and has no certificate",
+            hint="choose the context of an operator: `dwctl context list`",
+        )
+    authority_pem, certificate_pem = _read(context.authority), _read(context.certificate)
+    key_pem = _read(context.key, private=True)
+    authorities = _certificates(context.authority, authority_pem)
+    certificate = _certificates(context.certificate, certificate_pem)[0]
+    key = _private_key(context.key, key_pem)
+    if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
+        raise Unauthenticated(
+            "context.key_mismatch",
+            f"{context.key} is not the private key of the certificate in {context.certificate}",
+            hint=f"put back the two files that were made together, or {ANEW}",
+        )
+    issuer = _issuer(certificate, authorities)
+    cluster, name = identity_of(certificate, "operator") or ("", "")
+    if issuer is None:
+        raise Unauthenticated(
+            "context.wrong_authority",
+            f"{context.certificate} was not issued by the authority in {context.authority}: it is of "
+            + (f"cluster {cluster}" if cluster and cluster not in _named(authorities) else "another authority"),
+            hint=f"use the certificate that belongs to this context, or {ANEW}",
+        )
+    if not name:
+        raise Unauthenticated(
+            "context.not_an_operator",
+            f"{context.certificate} is no operator's certificate",
+            hint=f"use the certificate that belongs to this context, or {ANEW}",
+        )
+    return Credentials(
+        cluster_id=cluster,
+        name=name,
+        begins_unix_ms=_ms(certificate.not_valid_before_utc),
+        ends_unix_ms=min(_ms(certificate.not_valid_after_utc), _ms(issuer.not_valid_after_utc)),
+        is_of_present_authority=issuer == authorities[0],
+        authority=authority_pem,
+        certificate=certificate_pem,
+        key=key_pem,
+    )
+
+
+def read_authority(path: Path) -> bytes:
+    """Returns the certificates (PEM) in the file. Raises InvalidArgument."""
+    content = _read(path)
+    _certificates(path, content)
+    return content
+
+
+def read_token(path: Path) -> str:
+    """Returns the secret in the file. Raises InvalidArgument, and PermissionDenied where others can read it."""
+    word = _read(path, private=True).decode().strip()
+    if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", word):
+        raise InvalidArgument(
+            "context.no_token",
+            "what was given is not the secret of a token",
+            hint="give `dwctl context login` the secret that `dwctl token create` showed",
+        )
+    return word
+
+
+def check_dates(papers: Credentials, now_ms: int) -> None:
+    """Raises Unauthenticated unless the certificate is valid now, by this machine's clock."""
+    if now_ms >= papers.ends_unix_ms:
+        raise Unauthenticated(
+            "context.certificate_expired",
+            f"the certificate of operator {papers.name} expired at {when(papers.ends_unix_ms)}; "
+            f"it is now {when(now_ms)}",
+            hint=f"{ANEW}; {CLOCK}",
+        )
+    if now_ms < papers.begins_unix_ms:
+        raise Unauthenticated(
+            "context.certificate_not_yet_valid",
+            f"the certificate of operator {papers.name} is not valid before {when(papers.begins_unix_ms)}; "
+            f"it is now {when(now_ms)}",
+            hint="set this machine's clock: it is probably behind",
+        )
+
+
+def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | None:
+    """Returns the cluster id and the name in a dwd certificate of this kind, or None for any other certificate."""
+    from cryptography import x509
+
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except (x509.ExtensionNotFound, ValueError):
+        return None
+    uris = names.get_values_for_type(x509.UniformResourceIdentifier)
+    match = _IDENTITY.fullmatch(uris[0]) if len(uris) == 1 else None
+    return (match.group(1), match.group(3)) if match is not None and match.group(2) == kind else None
+
+
+def is_issued_by(certificate: x509.Certificate, authority_pem: bytes) -> bool:
+    """Returns whether one of the authorities in `authority_pem` signed the certificate."""
+    from cryptography import x509
+
+    return _issuer(certificate, x509.load_pem_x509_certificates(authority_pem)) is not None
+
+
+def _issuer(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> x509.Certificate | None:
+    from cryptography.exceptions import InvalidSignature
+
+    for authority in authorities:
+        try:
+            certificate.verify_directly_issued_by(authority)
+        except (ValueError, TypeError, InvalidSignature):
+            continue
+        return authority
+    return None
+
+
+def _named(authorities: list[x509.Certificate]) -> str:
+    return " ".join(authority.subject.rfc4514_string() for authority in authorities)
+
+
+def _ms(moment: datetime) -> int:
+    return int(moment.timestamp() * 1000)
+
+
+def _certificates(path: Path, content: bytes) -> list[x509.Certificate]:
+    from cryptography import x509
+
+    try:
+        found = x509.load_pem_x509_certificates(content)
+    except ValueError as error:
+        raise _malformed(path, content, "certificate") from error
+    if not found:
+        raise _malformed(path, content, "certificate")
+    return found
+
+
+def _private_key(path: Path, content: bytes) -> object:
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    try:
+        return load_pem_private_key(content, password=None)
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
+        raise _malformed(path, content, "private key") from error
+
+
+def _malformed(path: Path, content: bytes, what: str) -> DwError:
+    if not content.strip():
+        found = "is empty"
+    elif b"-----BEGIN" in content and b"-----END" not in content:
+        found = f"is cut off: it holds the beginning of a {what}, not its end"
+    else:
+        found = f"holds no {what} in PEM that can be read"
+    return InvalidArgument(
+        "context.file_damaged", f"{path} {found}", hint=f"put back a copy of the file, or {ANEW}", path=str(path)
+    )
+
+
+def _read(path: Path, *, private: bool = False) -> bytes:
+    try:
+        content, mode = read_keys(path), path.stat().st_mode
+    except OSError as error:
+        raise InvalidArgument(
+            "context.file_missing",
+            f"cannot read {path}: {error.strerror}",
+            hint="`dwctl context list` shows the contexts and where their files are; dwctl runs as who owns them",
+        ) from error
+    if mode & 0o077 and (private or b"PRIVATE KEY-----" in content):
+        raise PermissionDenied(
+            "context.key_readable",
+            f"{path} can be read by others (mode {mode & 0o777:o}): who reads it is this operator",
+            hint=f"chmod 600 {shell_word(path)}; if others may have read it, revoke this operator and add it again",
+        )
+    return content

@@ -1,0 +1,136 @@
+"""Collects the pieces of a support bundle concurrently, each with its own deadline.
+
+A node's pieces are requested through the node that dwctl talks to. If that fails, dwctl asks the node directly, because
+the log of a partitioned node matters most.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from dwctl.context import NodeEntry
+from dwctl.diagnosis import doctor_page
+from dwctl.diagnosis.archive import Archive
+from dwctl.session import as_document
+from dwctl.tables import Line, laid_out
+from dwctl.views import status_page
+from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import admin_pb2
+
+PIECE_SECONDS = 10.0
+AT_ONCE = 24
+EVENTS_MAX = 1_000
+TEXT_COLUMNS = 120
+SETTINGS = "settings.json"
+NODE_PIECES = ("warnings.jsonl", "machine.json", SETTINGS, "stacks.txt", "log.jsonl", "metrics.txt")
+"""The most useful pieces come first, in case the bundle fills up."""
+
+
+class Collector:
+    """Fills one archive. `advance` is called once for each piece, even if it fails."""
+
+    def __init__(self, client: AdminClient, archive: Archive) -> None:
+        self._client = client
+        self._archive = archive
+        self._unreached: dict[NodeEntry, list[str]] = {}
+
+    def collect(self, nodes: Sequence[NodeEntry], advance: Callable[[int, int], None]) -> None:
+        """Collects all pieces, and passes the finished and total counts to `advance`."""
+        work = [partial(self._cluster_piece, *one) for one in _questions(self._client)]
+        work += [partial(self._node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
+        _side_by_side(work, advance)
+        _side_by_side([partial(self._directly, *one) for one in self._unreached.items()], lambda *_: None)
+
+    def _cluster_piece(self, name: str, method: Callable[..., Message], request: Message) -> None:
+        try:
+            found: Any = self._client.ask(method, request, seconds=PIECE_SECONDS)
+        except DwError as error:
+            self._archive.miss(f"cluster/{name}.json", error.message)
+            return
+        self._archive.add(f"cluster/{name}.json", _json(found))
+        if name == "status":
+            self._archive.add("status.txt", _status_text(found))
+        elif name == "doctor":
+            self._archive.add("doctor.txt", _text(doctor_page.lines(found, TEXT_COLUMNS, everything=True)))
+
+    def _node_piece(self, client: AdminClient, node: NodeEntry, name: str) -> None:
+        path = f"nodes/{node.name or node.id}/{name}"
+        try:
+            if name == SETTINGS:
+                request = client.pb.ListSettingsRequest(node=node.id)
+                self._archive.add(path, _json(client.ask(client.stub.ListSettings, request, seconds=PIECE_SECONDS)))
+            else:
+                wanted = client.diagnosis_pb.GetPieceRequest(node=node.id, name=name)
+                piece = client.ask(client.diagnosis.GetPiece, wanted, seconds=PIECE_SECONDS)
+                self._archive.add(path, piece.content.decode(errors="replace"), cut_bytes=piece.cut_bytes)
+        except DwError as error:
+            self._archive.miss(path, error.message)
+            if client is self._client and isinstance(error, Unavailable | DeadlineExceeded):
+                self._unreached.setdefault(node, []).append(name)
+
+    def _directly(self, node: NodeEntry, names: Iterable[str]) -> None:
+        from dwctl.client import connect
+
+        cluster = self._client.cluster
+        if cluster is None or cluster.token is not None:  # nodes do not tell where they take tokens
+            return
+        with suppress(DwError), connect(replace(cluster, nodes=(node,))) as client:
+            _side_by_side([partial(self._node_piece, client, node, name) for name in names], lambda *_: None)
+
+
+def _questions(client: AdminClient) -> Iterator[tuple[str, Callable[..., Any], Message]]:
+    """Yields the pieces of the cluster as a whole. None of them holds a secret or the content of an object."""
+    yield "status", client.stub.ClusterStatus, client.pb.ClusterStatusRequest()
+    yield "doctor", client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest()
+    yield "events", client.events.ListEvents, client.events_pb.ListEventsRequest(latest=True, limit=EVENTS_MAX)
+    yield "jobs", client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(over=True)
+    yield "shards", client.shards.ListShards, client.shards_pb.ListShardsRequest()
+    yield "shard-decisions", client.shards.ListShardDecisions, client.shards_pb.ListShardDecisionsRequest(limit=200)
+    yield "settings", client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest()
+    yield "setting-versions", client.settings.ListSettingVersions, client.settings_pb.ListSettingVersionsRequest()
+    yield "goals", client.topology.ListGoals, client.topology_pb.ListGoalsRequest()
+    yield "autopilot", client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest()
+    yield "raft", client.raft.RaftStatus, client.raft_pb.RaftStatusRequest()
+    yield "recoveries", client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()
+    yield "heal", client.healing.HealStatus, client.heal_pb.HealStatusRequest()
+    yield "repairs", client.healing.ListRepairs, client.heal_pb.ListRepairsRequest()
+    yield "devices", client.devices.ListDevices, client.devices_pb.ListDevicesRequest()
+    yield "layout", client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest()
+    yield "workers", client.stub.ListWorkers, client.pb.ListWorkersRequest()
+    yield "buckets", client.stub.ListBuckets, client.pb.ListBucketsRequest()
+    yield "backups", client.backups.ListBackupPolicies, client.backups_pb.ListBackupPoliciesRequest()
+
+
+def _side_by_side(work: Sequence[Callable[[], None]], advance: Callable[[int, int], None]) -> None:
+    pool = ThreadPoolExecutor(AT_ONCE)
+    try:
+        for done, ended in enumerate(as_completed([pool.submit(one) for one in work]), 1):
+            ended.result()
+            advance(done, len(work))
+    finally:
+        # Calls that are under way end with their channel, which the caller closes.
+        pool.shutdown(wait=False, cancel_futures=True)
+
+
+def _json(message: Message) -> str:
+    return json.dumps(as_document(message), indent=1) + "\n"
+
+
+def _text(lines: Iterable[Line]) -> str:
+    return "".join("".join(text for text, _ in line).rstrip() + "\n" for line in lines)
+
+
+def _status_text(found: admin_pb2.ClusterStatusReply) -> str:
+    head = "\n".join([status_page.title(found), *status_page.head(found), *found.reasons]) + "\n"
+    return "\n".join([head, *(_text(laid_out(made, TEXT_COLUMNS)) for made in status_page.tables(found))])

@@ -1,0 +1,40 @@
+"""Waits for the nodes after an upgrade's job ends, because a rollback is complete only once its last node is back."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from dwctl.jobs import More
+from dwctl.upgrades.discovery import await_return, upgrade_status
+from dwd.base.errors import DwError
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+
+ROLL, ROLLBACK = "upgrade.roll", "upgrade.rollback"
+
+
+@contextmanager
+def awaiting_rollback(context: str | None, client: AdminClient, target: str = "") -> Iterator[More]:
+    """Wraps the job of an upgrade to `target`, or of the newest upgrade.
+
+    Yields the `more` callback for a rollback job, which waits for the nodes that are up now. Waits for them itself when
+    an upgrade fails and rolls back.
+    """
+    before = upgrade_status(client)
+
+    def returned(_job: str) -> Mapping[str, object]:
+        await_return(context, {one.name for one in before.nodes if one.release}, target or before.upgrade.target)
+        return {}
+
+    try:
+        yield returned
+    except DwError as error:
+        if error.code == "upgrade.rolled_back":
+            returned("")
+            error.hint = "the nodes run the earlier release again; `dwctl events --since 1h` tells what happened"
+        elif error.code == "upgrade.stopped":
+            error.hint = "see `dwctl upgrade status`; then `dwctl upgrade resume` or `dwctl upgrade rollback`"
+        raise

@@ -1,0 +1,1 @@
+"""Renders the status reports that several commands share."""

@@ -1,0 +1,73 @@
+"""Shows how many blocks of a bucket have the redundancy that its profile requires."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from dwd.base.errors import VersionRefused
+from dwd.base.units import format_duration
+
+if TYPE_CHECKING:
+    from dwctl.client import AdminClient
+    from dwd.pb.admin.v1 import heal_pb2
+
+
+def ask_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply | None:
+    """Returns the bucket's redundancy, or None if the daemon is too old to report it."""
+    try:
+        return client.ask(client.healing.BucketHolding, client.heal_pb.BucketHoldingRequest(bucket=bucket))
+    except VersionRefused:
+        return None
+
+
+def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
+    """Renders a bucket's redundancy as text, one fact on each line."""
+    promise = f"promises  the loss of {_devices(found.promised)}"
+    if not found.known:
+        yield f"{promise}; how many blocks hold it is not known: {found.unknown}"
+    elif not found.blocks:
+        yield f"{promise}; it has no blocks"
+    else:
+        ago = f" (counted {format_duration(found.age_seconds)} ago)" if found.age_seconds else ""
+        yield f"{promise}; {found.holding:,} of {found.blocks:,} blocks hold it now{ago}"
+        yield from (f"  {less.blocks:,} {_survive(less)}" for less in found.less)
+    if found.stored_known and found.stored:
+        yield f"stored    {', '.join(_stored(one) for one in found.stored)}"
+
+
+def redundancy_document(found: heal_pb2.BucketHoldingReply) -> dict[str, Any]:
+    """Renders a bucket's redundancy for scripts. Unknown values are null."""
+    known = found.known
+    stored = [
+        {"profile": one.profile, "missing": one.missing, "lent": one.lent, "blocks": one.blocks} for one in found.stored
+    ]
+    return {
+        "promised": found.promised,
+        "blocks": found.blocks if known else None,
+        "holding": found.holding if known else None,
+        "less": [{"survives": one.survives, "blocks": one.blocks} for one in found.less] if known else None,
+        "age_seconds": found.age_seconds if known else None,
+        "unknown": found.unknown,
+        "stored": stored if found.stored_known else None,
+    }
+
+
+def _devices(number: int) -> str:
+    return "1 device" if number == 1 else f"{number} devices"
+
+
+def _survive(less: heal_pb2.Surviving) -> str:
+    one = less.blocks == 1
+    if less.survives < 0:
+        return "cannot be read now"
+    if not less.survives:
+        return f"{'survives' if one else 'survive'} no further loss"
+    return f"{'survives' if one else 'survive'} the loss of {_devices(less.survives)}"
+
+
+def _stored(one: heal_pb2.StoredUnder) -> str:
+    words = [f"{one.blocks:,} as {one.profile}"]
+    words += [f"{one.missing} missing"] if one.missing else []
+    words += ["on loan"] if one.lent else []
+    return " ".join(words)

@@ -1,0 +1,258 @@
+"""The dependencies of the admin API on a node."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Protocol
+
+from dwd.api.admin.gateway_workers import GatewayWorker
+from dwd.base.clock import Clock
+from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
+from dwd.blocks.devices.scrub_worker import ScrubWorker
+from dwd.blocks.healing.context import HealContext
+from dwd.blocks.latency import Latencies
+from dwd.blocks.placement.topology import Topology
+from dwd.cluster.failover.history import History
+from dwd.cluster.failover.listener_state import ListenerState
+from dwd.cluster.sharding.context import ShardContext
+from dwd.cluster.survival.assessor import Assessor
+from dwd.cluster.survival.autopilot import Autopilot
+from dwd.cluster.survival.maintenance import Maintenance
+from dwd.features.alerting.engine.service import AlertService
+from dwd.features.audit.recording.core.status import RecorderStatus
+from dwd.features.audit.retention.context import RetentionContext
+from dwd.features.backup.context import DrContext
+from dwd.features.compliance.enforcement.context import ComplianceContext
+from dwd.features.compliance.reports.reviews import Reviews
+from dwd.features.diagnosis.installation import Installation
+from dwd.features.intrusion.worker import IntrusionWorker
+from dwd.features.metrics.api.cluster import ClusterHistory
+from dwd.features.upgrade.regions.context import RegionUpgrades
+from dwd.features.upgrade.service import UpgradeService
+from dwd.features.vulnerabilities.api.cluster import ClusterScans
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import Role
+from dwd.meta.jobs.store import JobStore
+from dwd.net.discovery.finder import Finder
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.peers import Peer
+from dwd.net.pki.renewal import Life
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.routes.table import Routes
+from dwd.objects.context import Context
+from dwd.objects.ports import Objects
+from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.values import Caller
+from dwd.raft.host.host import Host
+from dwd.raft.quorum_loss.execution import Execution
+from dwd.regions.accounts.sender import AccountSender
+from dwd.regions.conflicts.hook import Webhooks
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.membership.config_gossip import ConfigGossip
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.enrolment import Enrolment
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.anti_entropy import AntiEntropy
+from dwd.regions.replication.drop_copies import DropCopiesKind
+from dwd.regions.replication.lag_watch import LagWatch
+from dwd.regions.replication.sender import Sender
+from dwd.regions.replication.throttle import Throttle
+from dwd.regions.strong.switch import Switch
+from dwd.runtime.workers import WorkerRunner
+
+PEER_SECONDS = 2.0
+"""How long one node may take to tell another what it knows."""
+OPERATION_SECONDS = 25.0
+"""What an operator's request may take inside the cluster; dwctl waits a little longer."""
+LEADERLESS_SECONDS = 4.0
+TRANSFER_SECONDS = 3_600.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeviceReport:
+    """A local device as it is. Sizes in bytes."""
+
+    device: DeviceId
+    path: str
+    weight: int
+    failed: str
+    """Why it is out of service; empty when it serves."""
+    used: int
+    free: int
+    total: int
+    fragments: int
+    read_only: str = ""
+    """Why nothing can be written to it."""
+    rebuilding: bool = False
+    """It is out of service because its index is being made anew."""
+    reserve: int = 0
+    errors: int = 0
+    full_seconds: float | None = None
+    """How long it has refused clients' writes for want of space; None: it does not."""
+    hung: bool = False
+    """Its disk does not answer; the figures are the last known ones."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Exposure:
+    """How the blocks of the shards led here stand, devices that are down taken into account. `uncounted` are shards
+    that no walk has counted yet: they are in no figure.
+    """
+
+    degraded: int
+    at_risk: int
+    uncounted: tuple[GroupId, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CertificateStatus:
+    """The status of this node's certificate. Authorities are named as in `dwd.net.pki.trust`."""
+
+    life: Life
+    issuer: str
+    authorities: Mapping[str, Life]
+    """The authorities that the node trusts, and from when until when each is valid."""
+    failing: str
+    """Why it was not renewed when it should have been; empty when nothing is wrong."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class S3Listener:
+    """How clients call S3 on this node, but for the port, which control has. `region` is that of signatures."""
+
+    scheme: str
+    host: str
+    region: str
+
+
+class Setting(Protocol):
+    """One key of this node's settings, as people read it; secrets are left out of `value`."""
+
+    @property
+    def section(self) -> str: ...
+    @property
+    def key(self) -> str: ...
+    @property
+    def value(self) -> str: ...
+    @property
+    def is_default(self) -> bool: ...
+
+
+class BlockReports(Protocol):
+    """What the block store of this node can tell operators."""
+
+    async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
+        """Without `recount` nothing is written, and what each device holds is as it was counted last."""
+        ...
+
+    def exposure(self) -> Exposure:
+        """Tells the exposure of the shards this node leads, from memory."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionContext:
+    """A node's components for multi-region operation."""
+
+    address: str = ""
+    """Where other regions can call it; empty where it does not listen, or does so on a wildcard."""
+    knock: Callable[[str], Awaitable[str]] | None = None
+    """Tries an address as `GrpcLinks.knock` does. None where links have no addresses."""
+    links: Links
+    objects: Context
+    paxos: ConfigPaxos
+    gossip: ConfigGossip
+    webhooks: Webhooks
+    enrolment: Enrolment
+    failover: FailoverContext
+    accounts: AccountSender
+    sender: Sender
+    strong: Switch
+    lag: LagWatch
+    throttle: Throttle
+    anti_entropy: AntiEntropy
+    leaving: DropCopiesKind
+    warnings: Callable[[], Iterable[str]]
+    """Returns lines for `dwctl status`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SurvivalContext:
+    """A node's components for surviving failures inside its region."""
+
+    assessor: Assessor
+    autopilot: Autopilot
+    maintenance: Maintenance
+    failovers: History
+    door: ListenerState
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdminContext:
+    """Everything the verbs use. `loop_lag` is in seconds."""
+
+    node: NodeId
+    cluster: ClusterId
+    version: str
+    clock: Clock
+    started: float
+    host: Host
+    meta: MetaClient
+    objects: Objects
+    blocks: BlockReports
+    healing: HealContext
+    topology: Topology
+    scrub: ScrubWorker
+    latencies: Latencies
+    """How devices have been answering this node."""
+    depots: RemoteTiers
+    advisories: ClusterScans
+    regions: RegionContext
+    dr: DrContext
+    custody: RetentionContext
+    reviews: Reviews
+    shards: ShardContext
+    survival: SurvivalContext
+    jobs: JobStore
+    upgrades: UpgradeService
+    region_upgrades: RegionUpgrades
+    alerts: AlertService
+    history: ClusterHistory
+    """The metrics that all nodes have recorded."""
+    monitor: IntrusionWorker
+    compliance: ComplianceContext
+    channels: Channels
+    routes: Routes
+    workers: WorkerRunner
+    gateway_workers: Callable[[], Iterable[GatewayWorker]]
+    keyring: Callable[[], Keyring]
+    loop_lag: Callable[[], float]
+    installation: Installation
+    s3: S3Listener
+    settings: Callable[[], Iterable[Setting]]
+    recovery: Execution
+    certificate: Callable[[], CertificateStatus]
+    role_of: Callable[[Peer], Role]
+    """Raises PermissionDenied for who is no operator in force."""
+    operator_life: timedelta
+    """How long a certificate lasts that is made here for an operator."""
+    finder: Finder
+    known_nodes: Callable[[], Iterable[NodeId]]
+    """Of the cluster, as far as this node knows, also without a copy of control."""
+    trail_standing: Callable[[], RecorderStatus] = RecorderStatus
+
+    def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
+        """Absolute, on the clock's monotonic side. While a group here has no leader an operation gets
+        LEADERLESS_SECONDS: an election takes less, and without a quorum waiting longer helps nobody. Transfers keep
+        their time.
+        """
+        host = self.host
+        if seconds <= OPERATION_SECONDS and any(host.serves(g) and not host.leader_node(g) for g in host.groups()):
+            seconds = min(seconds, LEADERLESS_SECONDS)
+        return self.clock.monotonic() + seconds
+
+
+OPERATOR = Caller(user="", access_key="", admin=True)
+"""Operators act on every bucket; buckets they create name an owner."""

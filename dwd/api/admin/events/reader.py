@@ -1,0 +1,25 @@
+"""Reads cluster events. They matter most during an outage, so the local replica answers if the leader cannot."""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import Busy, DeadlineExceeded, Unavailable, VersionRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.core.query import Query
+
+A = TypeVar("A")
+
+LEADER_SECONDS = 2.0
+
+
+async def read_history(context: AdminContext, query: Query[A], *, led: bool = True) -> tuple[A, bool]:
+    """Returns the answer, and whether it may be stale. With `led` false, it does not wait for a leader."""
+    meta, clock = context.meta, context.clock
+    if led:
+        try:
+            return await meta.read(query, deadline=clock.monotonic() + LEADER_SECONDS), False
+        except (Unavailable, DeadlineExceeded, Busy, VersionRefused):
+            pass
+    return await meta.read_nearby(CONTROL_GROUP, query, deadline=clock.monotonic() + LEADER_SECONDS), True

@@ -1,0 +1,35 @@
+"""The details that a joining node sends about itself. Both sides of a join use them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.ids import NodeId
+from dwd.base.validation.fields import TextField
+from dwd.base.validation.names import LABEL, NAME
+from dwd.meta.core.control.rows import Domain, NodeAddresses
+
+_NAMES = tuple(TextField(name=f"node.{key}", about="", rules=NAME) for key in ("name", "region", "zone"))
+_RACK = TextField(name="node.rack", about="", rules=LABEL)
+"""A node's settings follow the same rules, but an unknown caller may not have validated them with `dwd.node.config`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoiningNode:
+    """`request` is a PEM certificate request. `sealing_key` is the public key to encrypt the node's secrets with."""
+
+    node: NodeId
+    name: str
+    request: bytes
+    sealing_key: bytes
+    addresses: NodeAddresses
+    domain: Domain
+    version_newest: int
+    """The highest version of commands (`dwd.meta.core.versions`) that its daemon knows."""
+
+    def check(self) -> None:
+        """Raises InvalidArgument for names that a valid configuration cannot contain."""
+        for field, text in zip(_NAMES, (self.name, self.domain.region, self.domain.zone), strict=True):
+            if text:
+                field.check(text)
+        _RACK.check(self.domain.rack)

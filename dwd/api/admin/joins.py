@@ -1,0 +1,136 @@
+"""Admits nodes: issues join tokens to operators, and certificates and keys to a node that presents one.
+
+A token holds a certificate that only permits a join request. The node proves possession of its own key. It gets a
+certificate from the authority (whose key is encrypted in the control group), and the cluster keys encrypted for it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from dataclasses import dataclass, field
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.join_request import JoiningNode
+from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
+from dwd.base.ids import CONTROL_GROUP, hex_id
+from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_at
+from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, NodeAddresses
+from dwd.net.keys.keyring import encrypt_keyring
+from dwd.net.pki.authority import Authority, decrypt_authority
+from dwd.net.pki.tokens import ADDRESSES_MAX, encode_token
+from dwd.net.pki.trust import bundle_of
+
+TOKEN_MINUTES_MAX = 1_440
+TOKEN_MINUTES_DEFAULT = 60
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewToken:
+    token: str = field(repr=False)
+    token_id: str
+    expires_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinGrant:
+    """The credentials for an admitted node. `certificate` and `authority` (all trusted authorities) are PEM."""
+
+    certificate: bytes
+    authority: bytes
+    sealed_keyring: bytes = field(repr=False)
+    topology: Topology
+
+
+async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
+    """Raises InvalidArgument."""
+    minutes = minutes or TOKEN_MINUTES_DEFAULT
+    if minutes > TOKEN_MINUTES_MAX:
+        raise InvalidArgument("token.too_long", f"a join token lasts at most {TOKEN_MINUTES_MAX} minutes")
+    await context.meta.freshness.ensure()
+    topology = context.meta.view.topology()
+    token_id = os.urandom(8).hex()
+    credential = open_cluster_authority(context, topology).issue_join(token_id, clock=context.clock, minutes=minutes)
+    up = [row for row in topology.nodes if row.liveness is Liveness.UP]
+    first = sorted(up, key=lambda row: row.node != context.node)
+    token = encode_token(credential, tuple(row.addresses.grpc for row in first[:ADDRESSES_MAX]))
+    expires = context.clock.unix_ms() + minutes * 60_000
+    digest = hashlib.sha256(credential.certificate).digest()
+    command = CreateJoinToken(token=token_id, digest=digest, expires_unix_ms=expires)
+    await context.meta.control(command, deadline=context.deadline())
+    return NewToken(token=token, token_id=token_id, expires_unix_ms=expires)
+
+
+async def join(context: AdminContext, token_id: str, newcomer: JoiningNode) -> JoinGrant:
+    """Admit a node; the same node may come again with the same token. Raises InvalidArgument, PermissionDenied,
+    AlreadyExists, VersionRefused (its daemon could not carry out what the groups do by now).
+    """
+    newcomer.check()
+    await context.meta.freshness.ensure()
+    _require_version(context, newcomer)
+    topology = context.meta.view.topology()
+    authority = open_cluster_authority(context, topology)
+    hosts = _hosts(newcomer.addresses)
+    certificate = authority.sign_node(newcomer.request, newcomer.node, clock=context.clock, names=hosts)
+    ring = context.keyring()
+    sealed = encrypt_keyring(ring, newcomer.sealing_key)
+    await context.meta.control(UseJoinToken(token=token_id, node=newcomer.node), deadline=context.deadline())
+    await context.meta.control(
+        AddNode(
+            node=newcomer.node,
+            name=newcomer.name or hex_id(newcomer.node),
+            addresses=newcomer.addresses,
+            domain=newcomer.domain,
+            sealing_key=newcomer.sealing_key,
+            sealed_keyring=sealed,
+            keyring_version=ring.active_version,
+        ),
+        deadline=context.deadline(),
+    )
+    trusted = bundle_of(topology.authorities())
+    return JoinGrant(certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology)
+
+
+def _require_version(context: AdminContext, newcomer: JoiningNode) -> None:
+    """Raises VersionRefused unless the newcomer knows the active version, and can run beside the other daemons."""
+    active = max(context.meta.version(group) for group in (CONTROL_GROUP, *context.meta.shards()))
+    if newcomer.version_newest < active:
+        raise VersionRefused(
+            "join.version_older",
+            f"a group of this cluster has the active version {active}, the dwd that wants to join knows versions up to"
+            f" {newcomer.version_newest}",
+            hint=f"the cluster is finalised at dwd {series_at(active).name}: install that, then join again",
+        )
+    if newcomer.version_newest > THIS_SERIES.version > active:
+        raise VersionRefused(
+            "release.skipped",
+            f"the cluster is finalised at dwd {series_at(active).name}, and the dwd that wants to join is later than"
+            f" {THIS_SERIES.name}",
+            hint=f"join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
+        )
+    if (joining := series_at(newcomer.version_newest)).version < PREVIOUS_SERIES.version:
+        raise VersionRefused(
+            "release.skipped",
+            f"dwd {joining.name} cannot run beside dwd {THIS_SERIES.name}, which this cluster runs",
+            hint=f"join with dwd {THIS_SERIES.name}",
+        )
+
+
+def open_cluster_authority(context: AdminContext, topology: Topology) -> Authority:
+    """The authority that signs today. Raises Unavailable before the cluster is known here, Corrupt."""
+    cluster = topology.cluster
+    if cluster is None:
+        raise Unavailable("cluster.not_initialised", "this node does not know its cluster yet", hint="try again soon")
+    return decrypt_authority(
+        context.keyring(),
+        cluster.cluster,
+        certificate=cluster.authority_certificate,
+        sealed_key=cluster.sealed_authority_key,
+    )
+
+
+def _hosts(addresses: NodeAddresses) -> tuple[str, ...]:
+    host = addresses.grpc.rpartition(":")[0].strip("[]")
+    return (host,) if host else ()

@@ -1,0 +1,169 @@
+"""The cluster's keyring as operators see it, named keys, and how objects of buckets lie at rest."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.settings.changes import change, parse_edit
+from dwd.base import subjects
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import first_few
+from dwd.base.work import collect
+from dwd.features.audit.retention.archive import is_audit_archive
+from dwd.features.backup.catalogue.entries import repos
+from dwd.meta import events
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
+from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
+from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
+from dwd.net.keys.boxes import box_version
+from dwd.net.keys.data_keys import new_named_key
+from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
+from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.objects.values import BucketInfo
+from dwd.runtime.turns import in_turns
+
+OFF, ON, DEFAULT = "off", "on", "default"
+BUCKETS_A_TURN = 64
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Defaults:
+    """Of buckets that are told nothing."""
+
+    compression: int
+    encryption: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyringStatus:
+    """`sealed`: (kind, version) to how many keys it wraps."""
+
+    version: int
+    versions: tuple[int, ...]
+    sealed: dict[tuple[BoxKind, int], int]
+    named_keys: tuple[NamedKeyRow, ...]
+
+
+async def keyring_status(context: AdminContext) -> KeyringStatus:
+    counts: Counter[tuple[BoxKind, int]] = Counter()
+    for kind in BoxKind:
+        after, more = "", True
+        while more:
+            answer = await context.meta.read(ListBoxes(kind=kind, after=after), deadline=context.deadline())
+            counts.update((kind, box_version(one.box)) for one in answer.boxes)
+            more = answer.more and bool(answer.boxes)
+            after = answer.boxes[-1].name if answer.boxes else ""
+    named = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
+    ring = context.keyring()
+    return KeyringStatus(
+        version=ring.active_version, versions=ring.versions, sealed=dict(counts), named_keys=named.keys
+    )
+
+
+async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
+    """Raises InvalidArgument, AlreadyExists, Busy."""
+    command = CreateNamedKey(name=name, sealed_key=new_named_key(context.keyring(), name))
+    await context.meta.control(command, deadline=context.deadline())
+    return await _named_key(context, name)
+
+
+async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
+    """Raises NotFound."""
+    standing = Standing.ENABLED if enabled else Standing.DISABLED
+    await context.meta.control(SetNamedKeyState(name=name, standing=standing), deadline=context.deadline())
+    return await _named_key(context, name)
+
+
+async def warn_of_kept_data(context: AdminContext, name: str) -> str:
+    """Records that a disabled key may shut protected objects, and returns the warning, or nothing.
+
+    A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
+    an exception, because only the cluster writes to it.
+    """
+    view = context.meta.view
+    judged = (
+        (row.name, row.object_lock and (row.at_rest.named_key == name or not is_audit_archive(view, row.name)))
+        for page in view.bucket_pages()
+        for row in page
+    )
+    buckets = [bucket for bucket, keeps in await in_turns(collect(judged, BUCKETS_A_TURN)) if keeps]
+    if not buckets:
+        return ""
+    warning = (
+        f"objects under legal holds or retention in {first_few(buckets)} may need this key: "
+        f"they stay, but cannot be read until you run `dwctl keyring enable {name}`"
+    )
+    event = RecordEvent(
+        kind="protection.key_disabled",
+        text=f"Key {name} was disabled, and {warning}",
+        about=tuple(map(subjects.bucket, buckets[:3])),
+        severity=Severity.WARNING,
+    )
+    await events.record(context.meta, event, deadline=context.deadline())
+    return warning
+
+
+async def backup_warning(context: AdminContext) -> str:
+    """Says what disabling a key cannot do. Repositories that the cluster has forgotten may hold its objects too."""
+    names = ", ".join([kept.name async for kept in repos(context.dr).each()]) or "none"
+    return (
+        "backups never change: whoever has the identity of a repository can still read the objects under this key;"
+        f" repositories of this cluster: {names}"
+    )
+
+
+async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:
+    found = await context.meta.read(ListNamedKeys(), deadline=context.deadline())
+    row = next((one for one in found.keys if one.name == name), None)
+    if row is None:
+        raise NotFound("objects.no_such_named_key", f"there is no key named {name[:64]!r}")
+    return row
+
+
+async def set_bucket_at_rest(
+    context: AdminContext, name: str, *, compression: int | None, encryption: str, named_key: str
+) -> BucketInfo:
+    """Raises InvalidArgument, NotFound, Conflict."""
+    return await context.objects.set_bucket_at_rest(
+        OPERATOR,
+        name,
+        compression=compression,
+        encryption=parse_encryption(encryption, named_key),
+        to_default=encryption == DEFAULT,
+        deadline=context.deadline(),
+    )
+
+
+def parse_encryption(text: str, named_key: str) -> Encryption | None:
+    """None leaves it as it is, or to the default. Raises InvalidArgument."""
+    if named_key and text not in {"", ON}:
+        raise InvalidArgument("bucket.named_key", "a named key goes with encryption")
+    if named_key:
+        return Encryption(mode=EncryptionMode.NAMED_KEY, named_key=named_key)
+    if text in {"", DEFAULT}:
+        return None
+    if text not in {ON, OFF}:
+        raise InvalidArgument("bucket.encryption", f"encryption is on, off or default, not {text[:32]!r}")
+    return Encryption(mode=EncryptionMode.CLUSTER) if text == ON else NOT_ENCRYPTED
+
+
+def encryption_name(encryption: Encryption) -> str:
+    return OFF if encryption.mode is EncryptionMode.NONE else ON
+
+
+def defaults(context: AdminContext) -> Defaults:
+    topology = context.meta.view.topology()
+    return Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=DEFAULT_ENCRYPTION.of(topology))
+
+
+async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> Defaults:
+    """Raises as `change` does."""
+    wishes = (
+        [] if compression is None else [parse_edit(DEFAULT_COMPRESSION, str(compression), code="bucket.compression")]
+    )
+    wishes += [parse_edit(DEFAULT_ENCRYPTION, encryption, code="bucket.encryption")] if encryption else []
+    await change(context, wishes, by=by)
+    return defaults(context)

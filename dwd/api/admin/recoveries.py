@@ -1,0 +1,93 @@
+"""The record that control keeps of each recovery: who gave up which quorum, when, by which plan.
+
+recovery.EPOCH = JSON     a setting of control; EPOCH in 16 hex digits. The whole plan lies in the recovery.json of
+                          every survivor.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+
+from dwd.base.errors import DwError
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id, parse_hex_id
+from dwd.features.audit.recording.core.backlog import CRASH_ACTION
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.queries import Topology
+from dwd.raft.quorum_loss.plan import RecoveryOrder
+
+PREFIX = "recovery."
+SURVIVORS_MAX = 40
+"""Named in the record, which has to fit a setting."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveryRecord:
+    epoch: int
+    plan: str
+    ordered_by: str
+    ordered_unix_ms: int
+    survivors: tuple[NodeId, ...]
+    groups: int
+    """How many were carried on."""
+    groups_with_losses: int
+    """Of those, where acknowledged entries may be gone."""
+
+
+def record_command(order: RecoveryOrder) -> SetSetting:
+    """The command that puts it into control. May be repeated."""
+    carried = [plan for plan in order.plan.groups if plan.chosen]
+    document = {
+        "plan": order.plan.hash,
+        "by": order.ordered_by,
+        "at": order.ordered_unix_ms,
+        "survivors": [hex_id(node) for node in order.plan.nodes[:SURVIVORS_MAX]],
+        "groups": len(carried),
+        "losses": sum(1 for plan in order.plan.groups if plan.losses_possible),
+    }
+    return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
+
+
+def audit_gap(order: RecoveryOrder) -> AuditEvent | None:
+    """Returns the note for the audit trail, if the recovery may have cost it records."""
+    plan = next((one for one in order.plan.groups if one.group == AUDIT_GROUP), None)
+    if plan is None or (plan.chosen and not plan.losses_possible and plan.committed <= plan.kept):
+        return None
+    detail = (
+        "the recovery of a lost quorum may have lost the newest audit records, whose numbers are then given again"
+        if plan.chosen
+        else "no replica of the audit trail is left, so unsealed records are lost; run `dwctl audit restart`"
+    )
+    return AuditEvent(
+        at_ms=order.ordered_unix_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.FAILED,
+        action=CRASH_ACTION,
+        user=order.ordered_by,
+        target=f"{PREFIX}{hex_id(order.epoch)}",
+        detail=detail,
+    )
+
+
+def records(topology: Topology) -> tuple[RecoveryRecord, ...]:
+    """By epoch, the oldest first. What cannot be read is left out."""
+    found = []
+    for row in topology.settings:
+        if row.name.startswith(PREFIX):
+            try:
+                document = json.loads(row.value)
+                found.append(
+                    RecoveryRecord(
+                        epoch=parse_hex_id(row.name.removeprefix(PREFIX)),
+                        plan=document["plan"],
+                        ordered_by=document["by"],
+                        ordered_unix_ms=document["at"],
+                        survivors=tuple(NodeId(parse_hex_id(node)) for node in document["survivors"]),
+                        groups=document["groups"],
+                        groups_with_losses=document["losses"],
+                    )
+                )
+            except (ValueError, KeyError, TypeError, DwError):
+                continue
+    return tuple(sorted(found, key=lambda record: record.epoch))

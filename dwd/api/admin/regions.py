@@ -1,0 +1,131 @@
+"""Admin operations on regions: found a federation, invite or change a region, and compare accounts."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.joins import open_cluster_authority
+from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused
+from dwd.base.regions import FederationConfig, Invitation, Region, RegionState
+from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO
+from dwd.meta.core.control.replication.commands import Account
+from dwd.net.pki.tokens import encode_token
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.reports import Outlook
+from dwd.regions.membership.core import config_changes
+
+INVITATION_MINUTES_DEFAULT = 60
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionSpec:
+    """The requested changes to a region. A field that is None or empty is left unchanged."""
+
+    endpoints: tuple[str, ...] = ()
+    labels: tuple[str, ...] = ()
+    priority: int | None = None
+    s3_url: str | None = None
+    paused: bool | None = None
+
+
+async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
+    """Returns where other regions are to reach this one. Raises InvalidArgument, SafetyRefused."""
+    if not given and not context.regions.address:
+        raise InvalidArgument(
+            "federation.no_endpoint",
+            "other regions need an address of this one",
+            hint="set `regions` in the section [listen] of some nodes, start them anew, and name them with --endpoint",
+        )
+    endpoints, knock = given or (context.regions.address,), context.regions.knock
+    config_changes.check_endpoints(endpoints)
+    if knock is not None and not untried and context.meta.view.federation() is None:
+        for endpoint, trouble in zip(endpoints, await asyncio.gather(*map(knock, endpoints)), strict=True):
+            if trouble:
+                raise SafetyRefused(
+                    "federation.endpoint_wrong",
+                    f"{endpoint} does not lead to this cluster's listener for regions: {trouble}",
+                    hint="set `regions` in the section [listen] and restart that node, or mend the address; "
+                    "if only other regions can reach it, add --untried",
+                )
+    return endpoints
+
+
+async def invite(context: AdminContext, name: str, *, witness: bool, priority: int, minutes: int) -> tuple[str, int]:
+    """Returns the token, and when it expires in Unix ms. Raises InvalidArgument, and as `ConfigPaxos.change` does."""
+    paxos, now, minutes = context.regions.paxos, context.clock.unix_ms(), minutes or INVITATION_MINUTES_DEFAULT
+    federation = await paxos.federation(deadline=context.deadline())
+    invitation = Invitation(
+        token=os.urandom(8).hex(), name=name, witness=witness, priority=priority, expires_unix_ms=now + minutes * 60_000
+    )
+    authority = open_cluster_authority(context, context.meta.view.topology())
+    credential = authority.issue_join(invitation.token, clock=context.clock, minutes=minutes)
+    await paxos.change(lambda charter: config_changes.invite(charter, invitation, now), deadline=context.deadline())
+    return encode_token(credential, federation.own.endpoints), invitation.expires_unix_ms
+
+
+async def set_region(context: AdminContext, name: str, wish: RegionSpec) -> Region:
+    """Raises NotFound, InvalidArgument, Conflict, and as `ConfigPaxos.change` does."""
+
+    def amend(charter: FederationConfig) -> FederationConfig:
+        region = charter.named(name)
+        changed = replace(
+            region,
+            endpoints=wish.endpoints or region.endpoints,
+            s3_url=region.s3_url if wish.s3_url is None else wish.s3_url.removesuffix("/"),
+            labels=wish.labels or region.labels,
+            priority=region.priority if wish.priority is None else wish.priority,
+            state=region.state if wish.paused is None else _paused(region, paused=wish.paused),
+        )
+        return config_changes.with_region(charter, changed)
+
+    return (await context.regions.paxos.change(amend, deadline=context.deadline())).named(name)
+
+
+async def summary(context: AdminContext) -> str:
+    """Returns the line on regions for a cluster's status, or nothing outside of a federation. No region is asked."""
+    federation, outlook = context.meta.view.federation(), Outlook()
+    if federation is None:
+        return ""
+    own = federation.own
+    if own.state is RegionState.REMOVED:
+        return f"{own.name} (here) was removed and serves no clients; see `dwctl region secede`"
+    with suppress(DwError):  # a status is wanted most where control has no quorum
+        outlook = await context.regions.failover.prober.outlook(deadline=context.deadline(PEER_SECONDS))
+    matrix = Matrix(federation, outlook)
+
+    def described(region: Region) -> str:
+        marks = {
+            "here": region == own,
+            "witness": region.witness,
+            region.state.name.lower(): region.state is not RegionState.ACTIVE,
+            "seeding": region.seeding,
+            "secondary": bool(region.successor),
+        }
+        said = ", ".join(mark for mark, holds in marks.items() if holds)
+        return f"{region.name} {matrix.health(region)[0]}" + (f" ({said})" if said else "")
+
+    return ", ".join(map(described, federation.charter.members()))
+
+
+def why_unsettled(context: AdminContext, bucket: Account) -> str:
+    """Returns why a bucket is not here as its account says, and what to do."""
+    if not bucket.notes.values(LIVE):
+        merged = bucket.notes.values(MERGED_INTO)
+        return "it is being merged with another" if merged else "it was deleted elsewhere, and is being deleted here"
+    if not context.meta.view.shared_bucket(bucket.name):
+        return "it is being made here"
+    return f"another bucket has its name here; `dwctl region merge-bucket {bucket.name}` makes one of them"
+
+
+def _paused(region: Region, *, paused: bool) -> RegionState:
+    if region.state not in {RegionState.ACTIVE, RegionState.PAUSED}:
+        raise Conflict(
+            "federation.state",
+            f"region {region.name} is {region.state.name.lower()}",
+            hint="only an active region is paused, and only a paused one resumed",
+        )
+    return RegionState.PAUSED if paused else RegionState.ACTIVE

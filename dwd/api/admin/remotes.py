@@ -1,0 +1,149 @@
+"""Manages remote S3 servers. Their keys are encrypted here and are never shown again."""
+
+from __future__ import annotations
+
+import re
+import ssl
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.storage_classes import check_unused, forget_tiers
+from dwd.api.admin.version_wait import propose
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.features.backup.maintenance.registry import check_remote_unused
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.queries import ListRemotes
+from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
+from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.net.http.tls import client_context
+from dwd.net.keys.remote_keys import encrypt_remote_keys
+from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
+from dwd.objects.transfer.remote_features import settings_of
+
+_REGION = re.compile(r"[a-z0-9-]{1,32}")
+_KEY = re.compile(r"[!-~]{1,128}")
+_TOKEN = re.compile(r"[!-~]{1,4096}")
+"""Printable and without spaces: what stands in a header."""
+_log = structlog.get_logger("dwd.admin")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoteSpec:
+    """A remote's requested settings. Without an endpoint, an existing remote keeps its own and a new one uses AWS."""
+
+    name: str
+    endpoint: str
+    region: str
+    virtual_host: bool
+    authority: bytes
+    source: KeySource
+    profile: str = ""
+    access_key: str = ""
+    secret_key: str = field(default="", repr=False)
+    session_token: str = field(default="", repr=False)
+
+
+def parse_source(name: str) -> KeySource:
+    """Raises InvalidArgument."""
+    found = {source_name(source): source for source in KeySource}
+    if name not in found:
+        raise InvalidArgument("remote.source", f"keys come from {', '.join(found)}, not {name[:32]!r}")
+    return found[name]
+
+
+def source_name(source: KeySource) -> str:
+    return source.name.lower()
+
+
+async def set_remote(context: AdminContext, wish: RemoteSpec, *, by: str) -> RemoteRow:
+    """Raises InvalidArgument, Busy, Conflict meta.version_needed, and meta.remote_in_use for another endpoint while
+    blocks are kept at the known one: the other server never had them.
+    """
+    _check(wish)
+    wish = replace(wish, endpoint=check_endpoint(wish.endpoint) if wish.endpoint else "")
+    known = next((row for row in await list_remotes(context) if row.name == wish.name), None)
+    if known is not None and not wish.endpoint:
+        wish = _stay(wish, known)
+    elif known is not None and wish.endpoint != known.endpoint:
+        await check_remote_unused(context.dr, wish.name)
+        _ = await check_unused(context, wish.name)
+    sealed = b""
+    if wish.source is KeySource.STORED:
+        ring = context.keyring()
+        sealed = encrypt_remote_keys(ring, wish.name, secret_key=wish.secret_key, session_token=wish.session_token)
+    command = SetRemote(
+        name=wish.name,
+        endpoint=wish.endpoint,
+        region=wish.region or AWS_REGION,
+        virtual_host=wish.virtual_host,
+        authority=wish.authority,
+        source=wish.source,
+        profile=wish.profile,
+        access_key=wish.access_key,
+        sealed_keys=sealed,
+        changed_by=by,
+    )
+    await propose(context, command, deadline=context.deadline())
+    _log.info("remote set", remote=wish.name, endpoint=command.endpoint or "AWS", by=by)
+    return await find_remote(context, wish.name)
+
+
+async def list_remotes(context: AdminContext) -> tuple[RemoteRow, ...]:
+    """By name."""
+    return (await context.meta.read(ListRemotes(), deadline=context.deadline())).remotes
+
+
+async def find_remote(context: AdminContext, name: str) -> RemoteRow:
+    """Raises NotFound."""
+    for row in await list_remotes(context):
+        if row.name == name:
+            return row
+    raise NotFound("meta.no_such_remote", f"there is no remote {name[:64]!r}", hint="`dwctl remote list` shows them")
+
+
+async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
+    """Raises NotFound, Conflict meta.remote_in_use, Busy."""
+    await check_remote_unused(context.dr, name)
+    depots = await check_unused(context, name)
+    await propose(context, RemoveRemote(name=name), deadline=context.deadline())
+    await forget_tiers(context, depots)
+    for setting in settings_of(context.meta.view.topology(), name):
+        _ = await context.meta.control(SetSetting(name=setting, value=""), deadline=context.deadline())
+    _log.info("remote removed", remote=name, by=by)
+
+
+def _stay(wish: RemoteSpec, known: RemoteRow) -> RemoteSpec:
+    """The wish for the server that is known, reached as before but for what the wish says."""
+    return replace(
+        wish,
+        endpoint=known.endpoint,
+        region=wish.region or known.region,
+        virtual_host=wish.virtual_host or known.virtual_host,
+        authority=wish.authority or known.authority,
+    )
+
+
+def _check(wish: RemoteSpec) -> None:
+    if wish.region and _REGION.fullmatch(wish.region) is None:
+        raise InvalidArgument("remote.region", f"not a region: {wish.region[:40]!r}", hint="write it like eu-west-1")
+    stored = wish.source is KeySource.STORED
+    if stored and not (_KEY.fullmatch(wish.access_key) and _KEY.fullmatch(wish.secret_key)):
+        raise InvalidArgument("remote.keys", "a remote needs an access key and its secret", hint="see --help")
+    if wish.session_token and _TOKEN.fullmatch(wish.session_token) is None:
+        raise InvalidArgument("remote.keys", "the session token is none")
+    if not stored and (wish.access_key or wish.secret_key):
+        raise InvalidArgument("remote.keys", "keys are stored, or come from the nodes: not both")
+    if (wish.source is KeySource.PROFILE) != bool(wish.profile):
+        raise InvalidArgument("remote.profile", "a profile is named where keys come from one of the nodes' profiles")
+    check_authority(wish.authority)
+
+
+def check_authority(authority: bytes) -> None:
+    """Raises InvalidArgument unless it is empty or holds certificates in PEM."""
+    if authority:
+        try:
+            _ = client_context(authority)
+        except (ssl.SSLError, ValueError) as error:
+            raise InvalidArgument("remote.authority", "the authority's file has no PEM certificate") from error

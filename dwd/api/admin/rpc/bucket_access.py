@@ -1,0 +1,97 @@
+"""The BucketAccess service: who may do what with buckets and objects, and why; what new buckets are like."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.settings.changes import change, parse_edit
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.meta.core.control.queries import GetUser
+from dwd.net.rpc.guard import peer_of
+from dwd.objects.access.acl import Group
+from dwd.objects.access.actions import actions_like
+from dwd.objects.access.keys import is_known_key
+from dwd.objects.access.public import BLOCK_NAMES
+from dwd.objects.settings import CLASSIC_BUCKETS
+from dwd.objects.values import Caller
+from dwd.pb.admin.v1 import access_pb2 as pb
+from dwd.pb.admin.v1 import access_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        access_pb2_grpc.add_BucketAccessServicer_to_server(self, server)
+
+    async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
+        actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}")
+        if len(actions) != 1:
+            raise InvalidArgument("access.one_action", "name one action", hint="for example s3:GetObject")
+        (action,) = actions
+        if action.on_objects and not request.key:
+            raise InvalidArgument("access.no_key", f"{action.label} is about an object", hint="name BUCKET/KEY")
+        said = {key.lower(): (value,) for key, value in request.conditions.items()}
+        for key in said:
+            if not is_known_key(key):
+                raise InvalidArgument("access.no_such_condition", f"there is no condition key {key[:64]!r}")
+        decision = await self._context.objects.access.explain(
+            await self._caller(request.user),
+            action,
+            request.bucket,
+            request.key,
+            said=said,
+            deadline=self._context.deadline(),
+        )
+        return pb.ExplainAccessReply(
+            allowed=decision.allowed, reason=decision.reason.value, statement=decision.statement
+        )
+
+    async def ShowAccess(self, request: pb.ShowAccessRequest, context: Context) -> pb.ShowAccessReply:
+        access, bucket, deadline = self._context.objects.access, request.bucket, self._context.deadline()
+        acl = await access.bucket_acl(OPERATOR, bucket, deadline=deadline)
+        reply = pb.ShowAccessReply(bucket=bucket, owner=acl.owner)
+        for grant in acl.acl:
+            grantee = grant.grantee.value if isinstance(grant.grantee, Group) else grant.grantee
+            reply.granted.add(grantee=grantee, permission=grant.permission.value)
+        reply.public = await access.is_open(OPERATOR, bucket, deadline=deadline)
+        try:
+            reply.ownership = (await access.ownership(OPERATOR, bucket, deadline=deadline)).value
+        except NotFound:
+            reply.ownership = ""
+        try:
+            block = await access.public_access_block(OPERATOR, bucket, deadline=deadline)
+            reply.blocked.extend(name for name, field in BLOCK_NAMES.items() if getattr(block, field))
+        except NotFound:
+            reply.blocked.clear()
+        try:
+            reply.policy = (await access.policy(OPERATOR, bucket, deadline=deadline)).decode()
+        except NotFound:
+            reply.policy = ""
+        return reply
+
+    async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
+        return pb.NewBuckets(classic=CLASSIC_BUCKETS.of(self._context.meta.view.topology()))
+
+    async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
+        wished = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
+        await change(self._context, [wished], by=str(peer_of(context)))
+        return request
+
+    async def _caller(self, name: str) -> Caller:
+        """Raises NotFound user.not_found."""
+        if not name:
+            return Caller(user="", access_key="", admin=False)
+        user = (await self._context.meta.read(GetUser(name=name), deadline=self._context.deadline())).user
+        if user is None:
+            raise NotFound("user.not_found", f"no user {name[:63]!r}", hint="`dwctl user list` shows them")
+        return Caller(user=user.name, access_key="", admin=user.admin)

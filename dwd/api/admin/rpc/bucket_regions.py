@@ -1,0 +1,194 @@
+"""The BucketRegions service: shows and changes what a bucket asks of the federation."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.regions import Federation
+from dwd.base.replication import (
+    REPLICATION,
+    Consistency,
+    Replication,
+    RpoGuard,
+    Rule,
+    decode_replication,
+    encode_replication,
+    parse_consistency,
+)
+from dwd.base.strong_buckets import PactState
+from dwd.meta.freshness import FRESHNESS_SECONDS
+from dwd.meta.view import ControlView
+from dwd.objects.read_through import open_seeding
+from dwd.objects.replication import checked_regions, refuse_old_disks, refuse_stale_copies
+from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
+from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
+from dwd.regions.strong.core import bucket_config
+
+RPO_SECONDS_MIN = 5
+"""Lag is measured once a second, so a shorter RPO would slow a bucket that has none."""
+SWITCH_SECONDS = 8.0
+"""How long a call waits for `strong` to be on or off. Workers go on with it after that."""
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        bucket_regions_pb2_grpc.add_BucketRegionsServicer_to_server(self, server)
+
+    async def GetBucketRegions(self, request: pb.GetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
+        return await self._shown(request.bucket)
+
+    async def SetBucketRegions(self, request: pb.SetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
+        federation, settings = await self._read(request.bucket)
+        await self._relearn(request)
+        if request.regions and request.everywhere:
+            raise InvalidArgument("geo.invalid_region", "name some regions or ask for all, not both")
+        if request.regions or request.everywhere:
+            after = replace(settings, regions=checked_regions(federation, request.regions), rules=())
+            settings = await self._moved(request, federation, settings, after)
+        if request.redirect and not any(one.s3_url for one in federation.charter.members() if settings.holds_all(one)):
+            raise InvalidArgument(
+                "geo.no_s3_url",
+                "no region of the bucket has said where its clients find S3",
+                hint="run `dwctl region set REGION --s3-url URL` first",
+            )
+        if request.HasField("redirect"):
+            settings = replace(settings, redirect=request.redirect)
+        if request.HasField("read_through"):
+            settings = replace(settings, read_through=request.read_through)
+        level = parse_consistency(request.consistency) if request.consistency else None
+        if level is not None and level is not Consistency.STRONG:
+            settings = replace(settings, consistency=level)
+        if request.survive_region:
+            self._require_survival(request.bucket, federation, settings, level)
+        settings = _with_rpo(settings, request)
+        document, deadline = encode_replication(settings), self._context.deadline()
+        await self._context.objects.set_document(OPERATOR, request.bucket, REPLICATION, document, deadline=deadline)
+        return await self._shown(request.bucket, await self._switch(request.bucket, settings, level, deadline))
+
+    async def _switch(self, bucket: str, settings: Replication, level: Consistency | None, deadline: float) -> str:
+        """Turns `strong` on or off, and returns what that still waits for."""
+        switch, pact = self._context.regions.strong, self._context.regions.objects.meta.view.pact(bucket)
+        if level is Consistency.STRONG:
+            await switch.turn_on(bucket, settings, deadline=deadline)
+        elif level is not None and pact is not None:
+            await switch.turn_off(pact, deadline=deadline)
+        waits_for = await switch.finish(bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
+        if level is Consistency.STRONG and not waits_for and (pact is None or pact.state is PactState.OPENING):
+            await asyncio.sleep(FRESHNESS_SECONDS)  # until then a node may not know it, and read at the earlier level
+        return waits_for
+
+    async def _relearn(self, request: pb.SetBucketRegionsRequest) -> None:
+        if not request.relearn_without:
+            return
+        regions = self._context.regions
+        pact = regions.objects.meta.view.pact(request.bucket)
+        if pact is None:
+            raise InvalidArgument("geo.invalid_level", f"bucket {request.bucket} is not strong, so it has no voters")
+        await regions.strong.absent(pact, relearn_without=request.relearn_without)
+
+    async def _moved(
+        self, request: pb.SetBucketRegionsRequest, federation: Federation, before: Replication, after: Replication
+    ) -> Replication:
+        objects, deadline = self._context.regions.objects, self._context.deadline()
+        if not request.with_stale_copies:
+            await refuse_stale_copies(objects, federation, request.bucket, before, after, deadline=deadline)
+        await refuse_old_disks(objects, federation, before, after)
+        return after.succeeding(before, federation, objects.clock.unix_ms())
+
+    def _require_survival(
+        self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
+    ) -> None:
+        pact, why = self._context.regions.objects.meta.view.pact(bucket), "it is not strong"
+        if level is Consistency.STRONG or (level is None and pact is not None and pact.state is PactState.ACTIVE):
+            charter = federation.charter
+            survives, why = bucket_config.survival(charter, pact or bucket_config.drafted(charter, bucket, 0, settings))
+            if survives:
+                return
+        raise SafetyRefused(
+            "geo.no_survival",
+            f"bucket {bucket} misses the survival goal `region`: {why}",
+            hint="that takes --consistency strong, turned on with three regions of which one may be a witness",
+        )
+
+    async def _shown(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
+        federation, settings = await self._read(bucket)
+        regions, charter = self._context.regions, federation.charter
+        info = _info(regions.objects.meta.view, bucket, federation, settings)
+        if pact := regions.objects.meta.view.pact(bucket):
+            if pact.state is not PactState.ACTIVE and not waits_for:
+                waits_for = await regions.strong.obstacle(pact, deadline=self._context.deadline())
+            survives, survival = bucket_config.survival(charter, pact)
+            strong = pb.StrongBucketInfo(
+                state=pact.state.name.lower(),
+                waits_for=waits_for,
+                voters=[charter.numbered(number).name for number in pact.voters],
+                majority=pact.majority,
+                survives_region=survives,
+                survival=survival,
+                absent="" if pact.state is PactState.OPENING else await regions.strong.absent(pact),
+            )
+            info.MergeFrom(pb.BucketRegionsInfo(consistency=Consistency.STRONG, strong=strong))
+        return info
+
+    async def _read(self, bucket: str) -> tuple[Federation, Replication]:
+        deadline = self._context.deadline()
+        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        document = await self._context.objects.document(OPERATOR, bucket, REPLICATION, deadline=deadline)
+        return federation, decode_replication(document)
+
+
+def _with_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Replication:
+    seconds = request.rpo_seconds if request.HasField("rpo_seconds") else settings.rpo_seconds
+    guard = request.rpo_guard or (settings.rpo_guard if seconds else RpoGuard.OFF)
+    if guard not in tuple(RpoGuard):
+        raise InvalidArgument("geo.invalid_rpo", f"the RPO guard is one of {', '.join(RpoGuard)}")
+    if 0 < seconds < RPO_SECONDS_MIN:
+        raise InvalidArgument(
+            "geo.invalid_rpo",
+            f"an RPO is at least {RPO_SECONDS_MIN} s",
+            hint="to lose nothing, use --consistency quorum",
+        )
+    if guard != RpoGuard.OFF and not seconds:
+        raise InvalidArgument("geo.invalid_rpo", "the guard needs an RPO", hint="give one with --rpo SECONDS")
+    return replace(settings, rpo_seconds=seconds, rpo_guard=RpoGuard(guard))
+
+
+def _info(view: ControlView, bucket: str, federation: Federation, settings: Replication) -> pb.BucketRegionsInfo:
+    holders = [region.name for region in federation.charter.members() if settings.holds(region)]
+    return pb.BucketRegionsInfo(
+        bucket=bucket,
+        regions=holders,
+        everywhere=not settings.regions,
+        consistency=settings.consistency,
+        rpo_seconds=settings.rpo_seconds,
+        rpo_guard=settings.rpo_guard,
+        quorum=sum(map(settings.holds_all, federation.charter.members())) // 2 + 1,
+        read_through=settings.read_through,
+        redirect=settings.redirect,
+        seeding=bool(open_seeding(view, federation.own, settings, bucket)),
+        rules=[
+            _in_words(rule)
+            for region in filter(settings.is_filtered, federation.charter.members())
+            for rule in settings.rules
+            if rule.region == region.name
+        ],
+    )
+
+
+def _in_words(rule: Rule) -> str:
+    tags = "".join(f", tag {key!r} = {value!r}" for key, value in rule.tags)
+    return f"{rule.region} gets prefix {rule.prefix!r}{tags}{'' if rule.enabled else ' (disabled)'}"

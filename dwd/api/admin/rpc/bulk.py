@@ -1,0 +1,156 @@
+"""The Bulk service: many small objects in one call, and large ones in parts that outlast a broken connection."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import aclosing
+from typing import Any, TypeVar
+
+import grpc
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.rpc.objects import StreamedBody, in_chunks
+from dwd.base import wire
+from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation
+from dwd.base.header_format import CONTENT_TYPE_DEFAULT
+from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX
+from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.net.middleware import current
+from dwd.net.middleware.request import Effect
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.transfer.own_bucket import OwnBucket
+from dwd.objects.values import CompletedPart, ObjectHeaders
+from dwd.pb.admin.v1 import bulk_pb2 as pb
+from dwd.pb.admin.v1 import bulk_pb2_grpc
+from dwd.runtime.concurrency import for_each_concurrent
+
+Context = grpc.aio.ServicerContext[Any, Any]
+V = TypeVar("V")
+
+AT_ONCE = 64
+"""Objects of one call that are under way together. They share commits and blocks."""
+OWN_UPLOAD = "dwd-cp"
+"""User metadata that tells the uploads of this service from those of S3 clients, which it must not touch."""
+
+
+class BulkServicer(bulk_pb2_grpc.BulkServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        bulk_pb2_grpc.add_BulkServicer_to_server(self, server)
+
+    async def PutObjects(self, request: pb.PutObjectsRequest, context: Context) -> pb.BulkReply:
+        _require_batch([len(one.data) for one in request.objects])
+        deadline = self._context.deadline()
+
+        async def put(one: pb.PutObjectsRequest.Small) -> pb.BulkResult:
+            headers = ObjectHeaders(content_type=one.content_type or CONTENT_TYPE_DEFAULT)
+            async with current.part(Effect.WRITE, request.bucket, one.key):
+                made = await self._context.objects.put(
+                    OPERATOR, request.bucket, one.key, GivenBody(one.data), headers=headers, deadline=deadline
+                )
+            return pb.BulkResult(etag=made.etag)
+
+        return await _each(request.objects, put)
+
+    async def GetObjects(self, request: pb.GetObjectsRequest, context: Context) -> pb.BulkReply:
+        _require_batch([one.size for one in request.objects])
+        deadline = self._context.deadline()
+
+        async def get(one: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
+            async with current.part(Effect.READ, request.bucket, one.key):
+                reader = await self._context.objects.open(OPERATOR, request.bucket, one.key, deadline=deadline)
+            if (reader.info.etag, reader.info.size) != (one.etag, one.size):
+                raise _changed(one.key)
+            async with aclosing(reader.chunks()) as chunks:
+                return pb.BulkResult(etag=one.etag, data=b"".join([chunk async for chunk in chunks]))
+
+        return await _each(request.objects, get)
+
+    async def ReadObject(self, request: pb.ReadObjectRequest, context: Context) -> AsyncIterator[pb.ObjectChunk]:
+        if request.start >= request.end:
+            raise InvalidArgument("admin.empty_range", "the range holds no byte", hint="let it end behind its start")
+        wanted = ByteRange(start=request.start, end=request.end)
+        reader = await self._bucket(request.bucket).open(request.key, etag=request.etag, wanted=wanted)
+        async with aclosing(in_chunks(reader.chunks())) as chunks:
+            async for chunk in chunks:
+                yield pb.ObjectChunk(data=chunk)
+
+    async def GetPartSizes(self, request: pb.GetPartSizesRequest, context: Context) -> pb.GetPartSizesReply:
+        sizes: list[int] = []
+        deadline = self._context.deadline()
+        while True:
+            found = await self._context.objects.attributes(
+                OPERATOR, request.bucket, request.key, after=len(sizes), deadline=deadline
+            )
+            if found.object.etag != request.etag:
+                raise _changed(request.key)
+            sizes += (part.size for part in found.parts)
+            if not found.parts or len(sizes) >= found.object.part_count:
+                return pb.GetPartSizesReply(sizes=sizes if sum(sizes) == found.object.size else ())
+
+    async def OpenUpload(self, request: pb.OpenUploadRequest, context: Context) -> pb.OpenUploadReply:
+        bucket, deadline = self._bucket(request.bucket), self._context.deadline()
+        _ = await self._context.objects.bucket(OPERATOR, request.bucket, deadline=deadline)
+        query = ListUploads(bucket=request.bucket, prefix=request.key)
+        for row in (await self._context.meta.list_uploads(query, deadline=deadline)).uploads:
+            if row.key == request.key and OWN_UPLOAD in decode_headers(row.headers).user:
+                parts = await bucket.parts(row.key, row.upload)
+                return pb.OpenUploadReply(upload=row.upload, parts=[_uploaded(part) for part in parts])
+        headers = ObjectHeaders(content_type=request.content_type or CONTENT_TYPE_DEFAULT, user={OWN_UPLOAD: "parts"})
+        return pb.OpenUploadReply(upload=await bucket.begin_upload(request.key, headers=headers))
+
+    async def PutPart(self, request_iterator: AsyncIterator[pb.PutPartRequest], context: Context) -> pb.UploadedPart:
+        head = await anext(request_iterator, None)
+        if head is None or head.chunk:
+            raise InvalidArgument("admin.put_malformed", "a part begins with its head")
+        body = StreamedBody((request.chunk async for request in request_iterator), head.size)
+        return _uploaded(await self._bucket(head.bucket).put_part(head.key, head.upload, head.number, body))
+
+    async def CompleteUpload(self, request: pb.CompleteUploadRequest, context: Context) -> pb.BulkResult:
+        parts = [CompletedPart(number=part.number, etag=part.etag) for part in request.parts]
+        return pb.BulkResult(
+            etag=await self._bucket(request.bucket).complete_upload(request.key, request.upload, parts)
+        )
+
+    def _bucket(self, name: str) -> OwnBucket:
+        return OwnBucket(self._context.objects, self._context.clock, name)
+
+
+def _require_batch(sizes: Sequence[int]) -> None:
+    if len(sizes) > BULK_OBJECTS_MAX or sum(sizes) > BULK_BYTES_MAX:
+        raise InvalidArgument(
+            "admin.batch_too_large",
+            f"one call takes at most {BULK_OBJECTS_MAX} objects, and {BULK_BYTES_MAX} bytes",
+            hint="send them in several calls",
+        )
+
+
+async def _each(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
+    """Raises what concerns the whole bucket. Any other error becomes the result of its object."""
+    results = [pb.BulkResult()] * len(objects)
+
+    async def one(index: int) -> None:
+        try:
+            results[index] = await act(objects[index])
+        except DwError as error:
+            if isinstance(error, InvariantViolation) or error.code == "objects.no_such_bucket":
+                raise
+            results[index] = pb.BulkResult(error=wire.encode(error))
+
+    await for_each_concurrent(range(len(objects)), one, at_once=AT_ONCE)
+    return pb.BulkReply(results=results)
+
+
+def _uploaded(part: CompletedPart) -> pb.UploadedPart:
+    return pb.UploadedPart(number=part.number, etag=part.etag)
+
+
+def _changed(key: str) -> Conflict:
+    return Conflict("remote.changed", f"{key!r} has changed since it was listed", hint="copy it again")

@@ -1,0 +1,111 @@
+"""Summarizes the cluster's health in one word, with one sentence for each problem."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from dwd.api.admin.why.explanation import RECOVER
+from dwd.base.ids import AUDIT_GROUP, group_kind
+from dwd.base.units import counted, format_time
+from dwd.pb.admin.v1 import admin_pb2 as pb
+
+
+def assess_health(reply: pb.ClusterStatusReply) -> None:
+    """Fills in the health, its reasons, and `fully_redundant`, which stays unset if unknown."""
+    unled = [group.group for group in reply.groups if not group.leader]
+    leaderless = [f"group {group} ({group_kind(group)}) has no leader" for group in unled if group != AUDIT_GROUP]
+    if not reply.layout_epoch:
+        leaderless.append("no layout: no device has been added")
+    reasons = [*_of_nodes(reply), *leaderless, *_of_groups(reply), *_of_devices(reply), *_of_blocks(reply)]
+    reasons += _of_trail(reply, led=AUDIT_GROUP not in unled)
+    if unled:
+        reasons.append(RECOVER)
+    reply.reasons.extend(reasons)
+    if reply.redundancy.HasField("blocks_degraded"):
+        has_single_copies = reply.redundancy.single_copy_buckets or len(reply.nodes) == 1
+        reply.redundancy.fully_redundant = not (reply.redundancy.blocks_degraded or leaderless or has_single_copies)
+    reply.health = "unavailable" if leaderless else "degraded" if reasons else "healthy"
+    reply.reasons.extend(
+        f"node {n.name or n.id} is {n.standing}" for n in reply.nodes if n.standing not in {"", "active"}
+    )
+    reply.reasons.extend(f"node {n.name} is failed over" for n in reply.nodes if n.failed_over)
+    reply.reasons.extend(
+        f"node {n.name} is in maintenance until {format_time(n.maintenance_until_unix_ms)}"
+        for n in reply.nodes
+        if n.maintenance_until_unix_ms
+    )
+    # A slow disk costs neither service nor redundancy: it is said, and the cluster is as healthy as without it.
+    reply.reasons.extend(
+        f"node {n.name or n.id}: its log disk is slow (p99 {n.sync_seconds * 1000:.0f} ms); it gives away what it leads"
+        for n in reply.nodes
+        if n.disk_slow
+    )
+    reply.reasons.extend(
+        f"node {n.name or n.id} has lost {counted(n.audit_lost, 'act')} for the audit trail since it started"
+        for n in reply.nodes
+        if n.audit_lost
+    )
+    if reply.uncounted_shards and not reply.unknown_shards:
+        reply.reasons.append(f"the blocks of {shards_named(reply.uncounted_shards)} are being counted")
+
+
+def shards_named(groups: Iterable[int]) -> str:
+    """Returns text such as "shard 1" or "shards 1, 2"."""
+    numbers = [str(group) for group in groups]
+    return f"shard{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}"
+
+
+def _of_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
+    for node in reply.nodes:
+        name = node.name or node.id
+        if node.state != "up":
+            yield f"node {name} is {node.state}"
+        if node.clock_off:
+            yield f"node {name}: its clock is {offset(node.clock_offset_seconds)} that of the others; it leads no group"
+        if node.full:
+            yield f"node {name}: its data disk is full ({node.full}); it takes part in nothing new until it has space"
+
+
+def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
+    names = {node.id: node.name or node.id for node in reply.nodes}
+    up = {node.id for node in reply.nodes if node.state == "up"}
+    for group in reply.groups:
+        if group.leader and names and group.leader not in up:
+            who = names.get(group.leader, group.leader)
+            yield f"group {group.group} ({group_kind(group.group)}): its leader, {who}, does not answer"
+        for member in group.members:
+            if member.state in {"missing", "failed"}:
+                yield f"group {group.group}: the replica on node {member.node} is {member.state}"
+            if member.state == "quarantined":
+                why = f"is quarantined, being re-seeded: {group.quarantined}"
+                yield f"group {group.group}: the replica on node {member.node} {why}"
+        if group.alarm:
+            yield f"group {group.group}: {group.alarm}"
+
+
+def _of_trail(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
+    """The cluster keeps running without its audit log, so it counts as degraded and not as unavailable."""
+    if not led:
+        yield f"group {AUDIT_GROUP} (audit) has no leader: access that must be audited first is refused"
+    for node in reply.nodes:
+        if node.HasField("audit_waiting"):
+            spooled = counted(node.audit_waiting, "act")
+            yield f"node {node.name or node.id} cannot reach the audit trail; its spool holds {spooled}"
+
+
+def _of_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
+    for device in reply.devices:
+        if device.state not in {"active", "retired", "lost"}:
+            yield f"device {device.id} is {device.state}{': ' + device.reason if device.reason else ''}"
+
+
+def _of_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
+    if reply.unknown_shards:
+        yield f"not known is what is held by {shards_named(reply.unknown_shards)}: no leader told it in time"
+    if reply.redundancy.blocks_degraded:
+        yield f"{reply.redundancy.blocks_degraded} blocks are not fully redundant"
+
+
+def offset(seconds: float) -> str:
+    """Says how far a clock is off, and which way."""
+    return f"{abs(seconds):.1f} s {'ahead of' if seconds > 0 else 'behind'}"

@@ -1,0 +1,112 @@
+"""Proves that settings took effect, by asking every node which values it works with.
+
+Most code resolves a setting from its node's copy of control at each use, so that copy is the proof. Where a part of
+the node holds a value of its own, the part is asked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.base.errors import DwError, VersionRefused
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.settings.declaration import AnySetting, Stored
+from dwd.base.settings.keys import split_key
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.healing.core.heal_settings import PACE
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.core.control.settings.commands import GetSettingsHistory
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import settings_pb2 as pb
+from dwd.pb.admin.v1 import settings_pb2_grpc
+
+CURRENT = "current"
+CATCH_UP_SECONDS = PEER_SECONDS / 2
+_HELD: Mapping[AnySetting, Callable[[AdminContext], object]] = {
+    PACE: lambda context: context.healing.pacing.fixed,
+    PERIOD_DAYS: lambda context: context.scrub.period_days,
+}
+
+
+async def in_use_here(context: AdminContext, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
+    """Raises Unavailable while this node has no copy of control."""
+    meta, query = context.meta, GetSettingsHistory(version_only=True)
+    if request.catch_up:
+        with suppress(DwError):  # the answer then shows that this node lags
+            await meta.read(query, deadline=context.deadline(CATCH_UP_SECONDS))
+    history = await meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
+    values = _resolved(request.keys, meta.view.topology(), context.node)
+    for key in values:
+        setting = CATALOGUE[split_key(key)[0]]
+        if setting in _HELD:
+            values[key] = setting.kind.show(_HELD[setting](context))
+    return pb.SettingsInUse(version=history.version, values=values)
+
+
+async def on_nodes(
+    context: AdminContext, keys: Sequence[str], stored: Stored, version: int, *, catch_up: bool = False
+) -> list[pb.SettingOnNode]:
+    """Compares what each node uses with what `stored` gives it. A node's own key concerns that node alone."""
+
+    async def one(row: NodeRow, own: Sequence[str]) -> pb.SettingOnNode:
+        wanted = _resolved(own, stored, row.node)
+        found = pb.SettingOnNode(node=row.name, should_use=", ".join(wanted.values()))
+        try:
+            told = await _ask(context, row.node, pb.SettingsInUseRequest(keys=own, catch_up=catch_up))
+        except VersionRefused:
+            found.state, found.why = "unaware", "its daemon is too old to tell"
+        except DwError as error:
+            found.state, found.why = "unreachable", f"it gave no answer ({error.code})"
+        else:
+            found.uses = ", ".join(told.values[key] for key in wanted if key in told.values)
+            found.behind.extend(split_key(key)[0] for key, value in wanted.items() if told.values.get(key) != value)
+            found.state, found.why = _verdict(wanted, told, version)
+        return found
+
+    owners = {key: split_key(key)[1].node for key in keys}
+    rows = sorted(context.meta.view.topology().nodes, key=lambda row: row.name)
+    asked = ((row, [key for key, owner in owners.items() if owner in {None, row.node}]) for row in rows)
+    return list(await asyncio.gather(*(one(row, own) for row, own in asked if own)))
+
+
+async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
+    """Does `on_nodes` for all that operators have set, by this node's copy of control: it needs no quorum."""
+    stored, query = context.meta.view.topology(), GetSettingsHistory(version_only=True)
+    history = await context.meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
+    named = {row.name: split_key(row.name) for row in stored.settings}
+    keys = [key for key, (name, scope) in named.items() if name in CATALOGUE and not scope.bucket]
+    return await on_nodes(context, keys, stored, history.version)
+
+
+async def _ask(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
+    if node == context.node:
+        return await in_use_here(context, request)
+    stub = settings_pb2_grpc.ClusterSettingsStub(context.channels.to(node))
+    return await call(stub.TellSettingsInUse, request, seconds=PEER_SECONDS, mutation=False)
+
+
+def _resolved(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, str]:
+    """Returns the values that hold on a node, as people read them."""
+    values = {}
+    for key in keys:
+        name, scope = split_key(key)
+        if setting := CATALOGUE.get(name):
+            values[key] = setting.kind.show(setting.resolve(stored, replace(scope, node=node)).value)
+    return values
+
+
+def _verdict(wanted: Mapping[str, str], told: pb.SettingsInUse, version: int) -> tuple[str, str]:
+    if unknown := [key for key in wanted if key not in told.values]:
+        return "unaware", f"its daemon does not know {split_key(unknown[0])[0]}"
+    if all(told.values[key] == value for key, value in wanted.items()):
+        return CURRENT, ""
+    if told.version < version:
+        return "lagging", f"its copy of control has version {told.version} of the settings, not {version}"
+    if told.version > version:
+        return "different", f"somebody made version {told.version} meanwhile"
+    return "different", "it has the newest settings, and works with another value"

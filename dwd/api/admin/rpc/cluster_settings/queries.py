@@ -1,0 +1,110 @@
+"""Lists the values and versions of cluster settings, and explains where a value comes from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, on_nodes
+from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named, text_words
+from dwd.api.admin.settings.snapshot import read_snapshot
+from dwd.base.ids import stamp_ms
+from dwd.base.policy import tier_name
+from dwd.base.settings.declaration import TIER, AnySetting, Layer, Values
+from dwd.base.settings.keys import CLUSTER, Scope, split_key
+from dwd.base.settings.proposal import Texts
+from dwd.pb.admin.v1 import settings_pb2 as pb
+
+
+async def list_values(context: AdminContext, request: pb.ListClusterSettingsRequest) -> pb.ListClusterSettingsReply:
+    """Raises NotFound, InvalidArgument."""
+    snapshot = await read_snapshot(context)
+    stored = Texts(snapshot.texts())
+    scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
+    if request.name:
+        settings = [setting_named(context, request.name)]
+        require_scope(settings[0], scope)
+    else:
+        settings = [setting for setting in CATALOGUE.values() if scope == CLUSTER or setting.per is scope.level]
+    reply = pb.ListClusterSettingsReply(version=snapshot.version)
+    for setting in settings:
+        reply.settings.append(_value(context, setting, scope, setting.resolve(stored, scope)))
+        if scope == CLUSTER:
+            reply.settings.extend(_own_values(context, setting, stored))
+    return reply
+
+
+async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> pb.SettingExplanation:
+    """Raises NotFound, InvalidArgument."""
+    setting, snapshot = setting_named(context, request.name), await read_snapshot(context)
+    stored = Texts(snapshot.texts())
+    scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
+    require_scope(setting, scope)
+    holding, *beneath = setting.layers(stored, scope)
+    nodes = await on_nodes(context, [setting.key_in(scope)], stored, snapshot.version)
+    reply = pb.SettingExplanation(
+        setting=_value(context, setting, scope, holding),
+        affects=setting.affects,
+        allowed=setting.kind.allowed,
+        per=setting.per or "",
+        overridden=[_value(context, setting, CLUSTER, layer) for layer in beneath],
+        own_values=_own_values(context, setting, stored) if scope == CLUSTER else (),
+        ineffective=setting.ineffective(Values(stored, scope)) if setting.ineffective else "",
+        in_effect=all(node.state == CURRENT for node in nodes),
+        nodes=nodes,
+        tier=tier_name(TIER.of(stored)),
+    )
+    if moved := snapshot.last_moved(setting, scope):
+        reply.since_unix_ms, reply.since_version = stamp_ms(moved.changed), moved.version
+        reply.since_by, reply.since_reason = moved.by, moved.reason
+    elif holding.key:
+        reply.since_unix_ms = stamp_ms(snapshot.rows[holding.key].changed)
+    return reply
+
+
+async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRequest) -> pb.ListSettingVersionsReply:
+    """Raises NotFound."""
+    wanted = request.name and setting_named(context, request.name).name
+    snapshot = await read_snapshot(context)
+    reply = pb.ListSettingVersionsReply(version=snapshot.version, oldest=snapshot.oldest)
+    for rows in snapshot.versions():
+        moves = [
+            pb.SettingMove(
+                name=name,
+                scope=scope_words(context, scope),
+                before=text_words(row.key, row.before),
+                after=text_words(row.key, row.after),
+            )
+            for row in rows
+            for name, scope in (split_key(row.key),)
+            if wanted in {"", name}
+        ]
+        if not moves:
+            continue
+        if 0 < request.limit <= len(reply.versions):
+            reply.more = True
+            break
+        first = rows[0]
+        reply.versions.add(
+            version=first.version,
+            changed_unix_ms=stamp_ms(first.changed),
+            by=first.by,
+            reason=first.reason,
+            changes=moves,
+        )
+    return reply
+
+
+def _own_values(context: AdminContext, setting: AnySetting, stored: Texts) -> Iterator[pb.SettingValue]:
+    for key in stored.by_key if setting.per else ():
+        name, scope = split_key(key)
+        if name == setting.name and scope != CLUSTER:
+            yield _value(context, setting, scope, setting.resolve(stored, scope))
+
+
+def _value(context: AdminContext, setting: AnySetting, scope: Scope, layer: Layer[Any]) -> pb.SettingValue:
+    return pb.SettingValue(
+        name=setting.name, scope=scope_words(context, scope), value=setting.kind.show(layer.value), source=layer.level
+    )

@@ -1,0 +1,114 @@
+"""The ClusterSettings service: messages in, messages out; the verbs stand in `dwd.api.admin.settings`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.admin_only import require_admin_for
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.cluster_settings import queries
+from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, in_use_here, on_nodes
+from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits
+from dwd.api.admin.settings.consequences import consequences
+from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named
+from dwd.api.admin.settings.rollback import plan_rollback
+from dwd.api.admin.settings.snapshot import Snapshot
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.settings.commands import SettingEdit
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import settings_pb2 as pb
+from dwd.pb.admin.v1 import settings_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        settings_pb2_grpc.add_ClusterSettingsServicer_to_server(self, server)
+
+    async def ListClusterSettings(
+        self, request: pb.ListClusterSettingsRequest, context: Context
+    ) -> pb.ListClusterSettingsReply:
+        return await queries.list_values(self._context, request)
+
+    async def ExplainSetting(self, request: pb.ExplainSettingRequest, context: Context) -> pb.SettingExplanation:
+        return await queries.explain(self._context, request)
+
+    async def ListSettingVersions(
+        self, request: pb.ListSettingVersionsRequest, context: Context
+    ) -> pb.ListSettingVersionsReply:
+        return await queries.list_versions(self._context, request)
+
+    async def PlanSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
+        return self._told(await make_plan(self._context, partial(self._plan, request), expected=_expected(request)))
+
+    async def ChangeSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
+        peer = peer_of(context)
+
+        def allowed(snapshot: Snapshot) -> Plan:
+            """Only its plan tells which settings a rollback changes."""
+            plan = self._plan(request, snapshot)
+            require_admin_for(self._context, peer, "change", plan.proposal.edits)
+            return plan
+
+        plan, version = await apply_plan(
+            self._context, allowed, by=str(peer), reason=request.reason, expected=_expected(request)
+        )
+        reply = self._told(plan)
+        keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
+        nodes = await on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
+        reply.version, reply.nodes = version, len(nodes)
+        reply.pending.extend(node for node in nodes if node.state != CURRENT)
+        return reply
+
+    async def TellSettingsInUse(self, request: pb.SettingsInUseRequest, context: Context) -> pb.SettingsInUse:
+        return await in_use_here(self._context, request)
+
+    def _plan(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:
+        if request.HasField("rollback") == bool(request.wishes):
+            raise InvalidArgument("settings.request", "a change has wishes or a rollback", hint="give one of the two")
+        if request.wishes:
+            return plan_edits(self._context, [self._edit(one) for one in request.wishes], snapshot)
+        back = request.rollback
+        name = back.name and setting_named(self._context, back.name).name
+        return plan_rollback(self._context, back.to if back.HasField("to") else None, name, snapshot)
+
+    def _edit(self, wished: pb.SettingWish) -> SettingEdit:
+        setting = setting_named(self._context, wished.name)
+        scope = scope_named(self._context, node=wished.node, bucket=wished.bucket, region=wished.region)
+        require_scope(setting, scope)
+        text = wished.value if wished.HasField("value") else None
+        return parse_edit(setting, text, node=scope.node, bucket=scope.bucket, region=scope.region)
+
+    def _told(self, plan: Plan) -> pb.SettingsChange:
+        moves = (
+            pb.SettingMove(
+                name=effect.setting.name,
+                scope=scope_words(self._context, effect.scope),
+                before=effect.setting.kind.show(effect.before.value),
+                after=effect.setting.kind.show(effect.after.value),
+                before_source=effect.before.level,
+                after_source=effect.after.level,
+            )
+            for effect in plan.proposal.effects()
+        )
+        return pb.SettingsChange(
+            base_version=plan.version,
+            changes=bool(plan.proposal.edits),
+            effects=moves,
+            notes=(*plan.notes, *consequences(self._context, plan.proposal)),
+            dangers=plan.proposal.dangers(),
+        )
+
+
+def _expected(request: pb.SettingsChangeRequest) -> int | None:
+    return request.if_version if request.HasField("if_version") else None

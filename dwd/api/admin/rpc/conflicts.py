@@ -1,0 +1,217 @@
+"""The Conflicts service: messages in, messages out; the verbs stand in `dwd.regions.conflicts` and
+`dwd.api.admin.conflicts`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import conflicts
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.objects import streamed
+from dwd.api.plugins.access import CONTENTS
+from dwd.base.crdt.register import Register
+from dwd.base.crdt.resolutions import origin_of
+from dwd.base.errors import DwError, InvariantViolation, NotFound
+from dwd.base.ids import stamp_ms
+from dwd.base.regions import Federation, FederationConfig
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, ConflictsPage
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.net.rpc.guard import peer_of
+from dwd.objects.at_rest import object_encryption
+from dwd.objects.context import converted, fresh_bucket
+from dwd.objects.core.checksums import unwrapped
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.names import KEY
+from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2_grpc
+from dwd.pb.admin.v1 import conflicts_pb2 as pb
+from dwd.regions.conflicts import inbox
+from dwd.regions.conflicts.resolution import OpenConflict
+from dwd.regions.conflicts.strategies import plan_for, resolver_region, writer_of
+
+PREVIEW_BYTES = 1_024
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        conflicts_pb2_grpc.add_ConflictsServicer_to_server(self, server)
+
+    async def CountConflicts(self, request: pb.CountConflictsRequest, context: Context) -> pb.CountConflictsReply:
+        meta, deadline = self._context.meta, self._context.deadline()
+        await self._context.regions.paxos.federation(deadline=deadline)
+        reply = pb.CountConflictsReply()
+        for one in await inbox.counts(meta, deadline=deadline):
+            strategy = meta.view.replication(one.bucket).strategy
+            reply.buckets.add(bucket=one.bucket, open=one.records, bytes=one.bytes, strategy=strategy.value)
+        return reply
+
+    async def ListConflicts(self, request: pb.ListConflictsRequest, context: Context) -> pb.ListConflictsReply:
+        federation, row = await self._bucket(request.bucket)
+        charter, (after_id, _, after_key) = federation.charter, request.after.partition(":")
+        if request.region not in {"", *(region.name for region in charter.regions)}:
+            charter.named(request.region)  # raises; the losers of removed regions can still be listed
+        query = ConflictsPage(
+            bucket=row.name, prefix=request.prefix, after_key=after_key, after_dot=inbox.dot_of(after_id or "0")
+        )
+        page = await inbox.page(self._context.meta, query, deadline=self._context.deadline())
+        infos = await converted(self._info(row, record, charter) for record in page.records)
+        return pb.ListConflictsReply(
+            conflicts=[info for info in infos if request.region in {"", info.loser.region}],
+            next_after=f"{infos[-1].id}:{infos[-1].key}" if page.more else "",
+        )
+
+    async def ShowConflict(self, request: pb.ShowConflictRequest, context: Context) -> pb.ConflictInfo:
+        federation, row = await self._bucket(request.bucket)
+        record = await self._find(row, request.key, request.id)
+        info = self._info(row, record, federation.charter)
+        for told, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
+            if self._context.role_of(peer_of(context)) not in CONTENTS:
+                told.no_preview = "your role may not read objects"
+            elif side is not None:
+                told.preview, told.no_preview = await self._preview(row, side)
+        return info
+
+    async def GetConflictSide(
+        self, request: pb.GetConflictSideRequest, context: Context
+    ) -> AsyncIterator[admin_pb2.GetObjectReply]:
+        _, row = await self._bucket(request.bucket)
+        record = await self._find(row, request.key, request.id)
+        side = record.current_object if request.current else record.loser_row
+        if side is None:
+            raise NotFound("objects.no_such_key", "the current side is a deletion", hint="only the loser has bytes")
+        objects, deadline = self._context.regions.objects, self._context.deadline()
+        async for reply in streamed(await inbox.open_side(objects, row, side, side.size, deadline=deadline)):
+            if reply.HasField("head") and not request.current:  # a record's row has its name in place of a time
+                reply.head.modified_unix_ms = stamp_ms(origin_of(record.loser))
+            yield reply
+
+    async def ResolveConflict(self, request: pb.ResolveConflictRequest, context: Context) -> pb.ConflictOutcome:
+        federation, row = await self._bucket(request.bucket)
+        record, deadline = await self._find(row, request.key, request.id), self._context.deadline()
+        case = OpenConflict(context=self._context.regions.objects, row=row, record=record, who=peer_of(context).name)
+        choice = conflicts.Choice(keep=request.keep, seen=request.seen, suffix=request.suffix, hook=request.hook)
+        new_key = await conflicts.resolve(case, federation, choice, self._context.regions.webhooks, deadline=deadline)
+        return pb.ConflictOutcome(
+            key=record.key,
+            id=inbox.id_of(record.loser.dot),
+            kept=request.keep,
+            new_key=new_key,
+            who=case.who,
+            decided_unix_ms=self._context.clock.unix_ms(),
+            loser_region=writer_of(record.loser, federation.charter).name,
+            current_region="" if record.current is None else writer_of(record.current, federation.charter).name,
+        )
+
+    async def ListConflictDecisions(
+        self, request: pb.ListConflictDecisionsRequest, context: Context
+    ) -> pb.ListConflictDecisionsReply:
+        federation, row = await self._bucket(request.bucket)
+        names = {region.number: region.name for region in federation.charter.regions}
+        reply = pb.ListConflictDecisionsReply()
+        for one in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
+            reply.decisions.add(
+                key=one.key,
+                id=inbox.id_of(one.dot),
+                kept=one.keep.name.lower(),
+                new_key=one.key + one.suffix if one.suffix else "",
+                who=one.who,
+                decided_unix_ms=stamp_ms(one.decided),
+                loser_region=names.get(one.loser_region, ""),
+                current_region=names.get(one.current_region, ""),
+            )
+        return reply
+
+    async def GetConflictStrategy(
+        self, request: pb.GetConflictStrategyRequest, context: Context
+    ) -> pb.ConflictStrategy:
+        return self._strategy(*await self._bucket(request.bucket))
+
+    async def SetConflictStrategy(
+        self, request: pb.SetConflictStrategyRequest, context: Context
+    ) -> pb.ConflictStrategy:
+        federation, row = await self._bucket(request.bucket)
+        await conflicts.set_strategy(
+            self._context, row.name, name=request.strategy, hook=request.hook, keep_days=request.keep_days
+        )
+        return self._strategy(federation, row)
+
+    async def _bucket(self, name: str) -> tuple[Federation, BucketRow]:
+        parts, deadline = self._context.regions, self._context.deadline()
+        federation = await parts.paxos.federation(deadline=deadline)
+        return federation, await fresh_bucket(parts.objects, name, deadline=deadline)
+
+    async def _find(self, row: BucketRow, key: str, named: str) -> ConflictRecord:
+        KEY.check(key)
+        dot = inbox.dot_of(named) if named else None
+        return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
+
+    async def _preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
+        """Returns the first bytes of a side, or why they cannot be read."""
+        objects, deadline = self._context.regions.objects, self._context.deadline()
+        try:
+            return await inbox.read_side(objects, row, side, PREVIEW_BYTES, deadline=deadline), ""
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            return b"", error.message
+
+    def _strategy(self, federation: Federation, row: BucketRow) -> pb.ConflictStrategy:
+        settings = self._context.meta.view.replication(row.name)
+        arbiter = resolver_region(federation.charter, settings)
+        return pb.ConflictStrategy(
+            bucket=row.name,
+            strategy=settings.strategy.value,
+            hook=settings.hook,
+            keep_days=settings.conflict_keep_days,
+            arbiter="" if arbiter is None else arbiter.name,
+        )
+
+    def _info(self, row: BucketRow, record: ConflictRecord, charter: FederationConfig) -> pb.ConflictInfo:
+        plan = plan_for(record, self._context.meta.view.replication(row.name), charter, row.versioning)
+        current = _side(record.current, record.current_object, charter)
+        loser = _side(record.loser, record.loser_row, charter)
+        return pb.ConflictInfo(
+            key=record.key,
+            id=inbox.id_of(record.loser.dot),
+            seen=inbox.id_of(record.seen),
+            current=current,
+            loser=loser,
+            differing=sorted({name for name, _ in set(current.metadata.items()) ^ set(loser.metadata.items())}),
+            outlook=plan.words,
+            expires_unix_ms=plan.due_unix_ms,
+            overtaken=record.is_overtaken or record.has_later_version,
+        )
+
+
+def _side(register: Register | None, row: ObjectRow | None, charter: FederationConfig) -> pb.ConflictSide:
+    side = pb.ConflictSide(deleted=True)
+    if row is not None:
+        side = pb.ConflictSide(size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_metadata(row))
+    if register is not None:
+        side.region, side.written_unix_ms = writer_of(register, charter).name, stamp_ms(origin_of(register))
+    return side
+
+
+def _metadata(row: ObjectRow) -> dict[str, str]:
+    headers, encryption = decode_headers(row.headers), object_encryption(row.sealing)
+    unusual = {"storage-class": headers.storage_class, "access": headers.access, "named-key": encryption.named_key}
+    return {
+        "content-type": headers.content_type,
+        "encryption": encryption.mode.name.lower().replace("_", "-"),
+        **headers.system,
+        **{name: value for name, value in unusual.items() if value},
+        **{f"x-amz-meta-{name}": value for name, value in headers.user.items()},
+        **{f"tag:{name}": value for name, value in headers.tags.items()},
+    }

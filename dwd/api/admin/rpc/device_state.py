@@ -1,0 +1,29 @@
+"""What a device is called by its own node, and why, for every page alike."""
+
+from __future__ import annotations
+
+from dwd.api.admin.context import DeviceReport
+from dwd.base.units import format_bytes
+
+SERVING = frozenset({"active", "draining"})
+
+
+def state_of(report: DeviceReport) -> tuple[str, str]:
+    """A word and the reason, which is empty where nothing is wrong."""
+    if report.failed:
+        return ("rebuilding" if report.rebuilding else "failed"), report.failed
+    if report.read_only:
+        return "read_only", report.read_only
+    if report.hung:
+        return "hung", "its disk does not answer; the figures are the last known ones"
+    if report.full_seconds is not None:
+        return "full", (
+            f"{format_bytes(report.free)} free, {format_bytes(report.reserve)} are kept in reserve; "
+            "delete objects or what else lies on its disk, or add devices"
+        )
+    return "active", ""
+
+
+def full_since_unix_ms(report: DeviceReport, now_unix_ms: int) -> int:
+    """0 for a device that is not full."""
+    return 0 if report.full_seconds is None else now_unix_ms - int(report.full_seconds * 1000)

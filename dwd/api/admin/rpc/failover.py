@@ -1,0 +1,125 @@
+"""The Failovers service: messages in, messages out; the work stands in `dwd.regions.failover`."""
+
+from __future__ import annotations
+
+from heapq import merge
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.failovers import Failover
+from dwd.base.ids import JobId, job_name
+from dwd.base.regions import FederationConfig, Region
+from dwd.cluster.failover.history import Entry
+from dwd.meta.core.control.replication.commands import GetCharter
+from dwd.meta.core.control.replication.federation_config import federation_of
+from dwd.pb.admin.v1 import failover_pb2 as pb
+from dwd.pb.admin.v1 import failover_pb2_grpc
+from dwd.regions.failover.core import transitions
+from dwd.regions.failover.core.health_matrix import Matrix
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class FailoversServicer(failover_pb2_grpc.FailoversServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        failover_pb2_grpc.add_FailoversServicer_to_server(self, server)
+
+    async def ShowRegionHealth(self, request: pb.ShowRegionHealthRequest, context: Context) -> pb.ShowRegionHealthReply:
+        matrix = await self._context.regions.failover.matrix()
+        return pb.ShowRegionHealthReply(
+            seen_from=matrix.federation.own.name,
+            partition=matrix.partition().value,
+            out_of_reach=matrix.out_of_reach(),
+            regions=[_health(matrix, region) for region in matrix.federation.charter.members()],
+        )
+
+    async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
+        inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
+        if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
+            return pb.ListFailoversReply(failovers=inside)
+        charter = await self._context.regions.failover.charter()
+        between = [_info(charter, record) for record in reversed(charter.failovers)]
+        return pb.ListFailoversReply(
+            failovers=merge(between, inside, key=lambda one: -one.began_unix_ms),
+            automatic=pb.AutoFailover(after_seconds=charter.auto_failover_seconds),
+        )
+
+    async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
+        await self._context.regions.failover.change(
+            lambda charter: transitions.automate(charter, request.after_seconds)
+        )
+        return request
+
+    async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
+        parts = self._context.regions.failover
+        charter = await parts.change(lambda charter: transitions.reopen(charter, request.name))
+        return _health(await parts.matrix(), charter.named(request.name))
+
+
+def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:
+    health, evidence = matrix.health(region)
+    return pb.RegionHealth(
+        name=region.name,
+        health=health.value,
+        state=region.state.name.lower(),
+        witness=region.witness,
+        takes_writes=region.takes_writes,
+        clients_go_to=matrix.federation.charter.numbered(region.successor).name if region.successor else "",
+        seeding=region.seeding,
+        evidence=evidence,
+        observations=[
+            pb.RegionObservation(
+                by=matrix.names[by],
+                hears=one.hears,
+                phi=one.phi,
+                round_trip_seconds=None if one.trouble else one.round_trip_ms / 1000,
+                lag_seconds=None if one.arrears is None else one.arrears.age_ms / 1000,
+                age_seconds=matrix.age_ms(matrix.reports[by]) / 1000,
+            )
+            for by, one in sorted(matrix.observations(region).items())
+        ],
+    )
+
+
+def _info(charter: FederationConfig, record: Failover) -> pb.FailoverInfo:
+    risk = record.risk
+    return pb.FailoverInfo(
+        name=record.name,
+        manner=record.manner.value,
+        source=charter.numbered(record.source).name,
+        target=charter.numbered(record.target).name,
+        outcome=record.outcome.value,
+        by=record.by,
+        reason=record.reason,
+        began_unix_ms=record.began_unix_ms,
+        rto_seconds=None if record.rto_ms is None else record.rto_ms / 1000,
+        rpo_seconds=None if risk is None else risk.rpo_ms / 1000,
+        changes_at_risk=0 if risk is None else risk.operations,
+        bytes_at_risk=0 if risk is None else risk.bytes,
+        at_least=risk is not None and not record.is_risk_known,
+        returned_unix_ms=record.returned_unix_ms,
+    )
+
+
+def _local_info(entry: Entry) -> pb.FailoverInfo:
+    """Nothing is ever at risk inside a region: every write was acknowledged by a quorum."""
+    return pb.FailoverInfo(
+        name=job_name(JobId(entry.job)),
+        manner=entry.manner,
+        source=entry.subject,
+        target=", ".join(entry.targets),
+        outcome=entry.outcome,
+        by=entry.by,
+        reason=entry.reason,
+        began_unix_ms=entry.began_unix_ms,
+        rto_seconds=entry.longest_ms / 1000 if entry.groups else None,
+        groups=entry.groups,
+    )

@@ -1,0 +1,172 @@
+"""The Jobs service: messages in, messages out; the verbs stand in `dwd.meta.jobs.store`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import aclosing
+from functools import partial
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import TRANSFER_SECONDS, AdminContext
+from dwd.api.admin.filters import unknown
+from dwd.api.admin.job_access import COSTLY_PLANS, require_job, require_start
+from dwd.api.admin.rpc.events import event_message
+from dwd.api.admin.rpc.why_snapshot import take_snapshot
+from dwd.api.admin.scopes import require_job_in_scope
+from dwd.api.admin.why.find import explain
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import JobId, NodeId, hex_id, job_name, parse_job_name, stamp_ms
+from dwd.features.runbooks.core.model import JOB_KIND as RUNBOOK_KIND
+from dwd.features.runbooks.journal import Journal
+from dwd.meta.core.control.job_queries import NEWEST
+from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.net.pki.peers import PeerKind
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import jobs_pb2 as pb
+from dwd.pb.admin.v1 import jobs_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+_WISHES: Mapping[int, JobWish] = {
+    pb.JOB_ACTION_PAUSE: JobWish.PAUSE,
+    pb.JOB_ACTION_RESUME: JobWish.RESUME,
+    pb.JOB_ACTION_CANCEL: JobWish.CANCEL,
+}
+LIST_DEFAULT = 100
+OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
+"""How the names of people's callers begin. A job that the cluster started by itself is simply joined."""
+
+
+class JobsServicer(jobs_pb2_grpc.JobsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        jobs_pb2_grpc.add_JobsServicer_to_server(self, server)
+
+    async def PlanJob(self, request: pb.PlanJobRequest, context: Context) -> pb.JobPlanInfo:
+        if request.kind in COSTLY_PLANS:
+            require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
+        arguments = dict(request.arguments)
+        plan, found = await self._context.jobs.plan(request.kind, arguments, force=request.force)
+        return pb.JobPlanInfo(
+            kind=request.kind,
+            arguments=arguments,
+            steps=plan.steps,
+            lines=plan.lines,
+            warnings=plan.warnings,
+            estimates=plan.estimates,
+            total=plan.total,
+            unit=plan.unit,
+            hash=found,
+        )
+
+    async def StartJob(self, request: pb.StartJobRequest, context: Context) -> pb.StartJobReply:
+        await require_start(self._context, self._context.role_of(peer_of(context)), request.kind, request.arguments)
+        job, existed = await self._context.jobs.start(
+            request.kind,
+            dict(request.arguments),
+            agreed=request.plan_hash,
+            force=request.force,
+            asked_by=str(peer_of(context)),
+            deadline=self._context.deadline(),
+        )
+        reply = pb.StartJobReply(job=job_name(job), existed=existed)
+        if existed:
+            first = (await self._context.jobs.get(job, deadline=self._context.deadline())).asked_by
+            if first != str(peer_of(context)) and first.partition("/")[0] in OPERATORS:
+                reply.other_operator = first
+        return reply
+
+    async def ListJobs(self, request: pb.ListJobsRequest, context: Context) -> pb.ListJobsReply:
+        page = await self._context.jobs.page(
+            over=request.over,
+            kind=request.kind,
+            before=parse_job_name(request.before) if request.before else NEWEST,
+            limit=request.limit or LIST_DEFAULT,
+            deadline=self._context.deadline(),
+        )
+        if request.kind and not page.jobs and request.kind not in (kinds := self._context.jobs.kinds):
+            raise unknown("kind of job", request.kind, kinds, f"there are: {', '.join(kinds)}")
+        return pb.ListJobsReply(jobs=[job_info(self._context, row) for row in page.jobs], more=page.more)
+
+    async def GetJob(self, request: pb.GetJobRequest, context: Context) -> pb.JobInfo:
+        row = await self._context.jobs.get(_job(request.job), deadline=self._context.deadline())
+        require_job_in_scope(self._context.meta.view, peer_of(context), row)
+        return job_info(self._context, row)
+
+    async def WatchJob(self, request: pb.WatchJobRequest, context: Context) -> AsyncIterator[pb.JobInfo]:
+        peer, job, deadline = peer_of(context), _job(request.job), self._context.deadline(TRANSFER_SECONDS)
+        async with aclosing(self._context.jobs.watch(job, deadline=deadline)) as rows:
+            async for row in rows:
+                _ = self._context.role_of(peer)  # raises for who was revoked while watching
+                require_job_in_scope(self._context.meta.view, peer, row)
+                yield job_info(self._context, row)
+
+    async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
+        wish = _WISHES.get(request.action)
+        if wish is None:
+            raise InvalidArgument("job.action", "say pause, resume or cancel")
+        deadline = self._context.deadline()
+        found = await self._context.jobs.get(_job(request.job), deadline=deadline)
+        role = self._context.role_of(peer_of(context))
+        require_job(role, found.kind)
+        if found.kind == RUNBOOK_KIND:
+            await Journal(self._context.dr).require_say(role, found)
+        row = await self._context.jobs.ask(found.job, wish, deadline=deadline)
+        return job_info(self._context, row)
+
+    async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
+        found = await explain(self._context, request.id, partial(take_snapshot, self._context))
+        return pb.ExplainReply(
+            id=found.id,
+            what=found.what,
+            standing=found.standing,
+            reasons=[pb.Reason(about=r.about, waits_for=r.waits_for, next=r.next) for r in found.reasons],
+            events=map(event_message, found.events),
+        )
+
+
+def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
+    runner = context.meta.view.topology().node(row.runner) if row.runner else None
+    return pb.JobInfo(
+        job=job_name(row.job),
+        kind=row.kind,
+        arguments={argument.name: argument.value for argument in row.arguments},
+        state=row.state.name.lower(),
+        step=row.step,
+        steps=row.plan.steps,
+        step_name="" if row.over else row.step_name,
+        done=row.done,
+        total=row.total,
+        unit=row.plan.unit,
+        blocker=row.blocker,
+        result=row.result,
+        error_code=row.error_code,
+        error=row.error,
+        runner=hex_id(row.runner) if row.runner else "",
+        runner_name=runner.name if runner is not None else _unnamed(row.runner),
+        epoch=row.epoch,
+        attempts=row.attempts,
+        asked_by=row.asked_by,
+        created_unix_ms=stamp_ms(row.created),
+        updated_unix_ms=stamp_ms(row.updated),
+        lines=row.plan.lines,
+        estimates=row.plan.estimates,
+        warnings=row.plan.warnings,
+        plan_hash=row.plan_hash,
+        over=row.over,
+        now_unix_ms=context.clock.unix_ms(),
+    )
+
+
+def _job(text: str) -> JobId:
+    return parse_job_name(text)
+
+
+def _unnamed(node: NodeId) -> str:
+    return hex_id(node) if node else ""

@@ -1,0 +1,94 @@
+"""The client side of Join, which asks a running cluster to admit this node."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from dwd.api.admin.join_request import JoiningNode
+from dwd.base.errors import DwError, NotFound, Unavailable
+from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
+from dwd.net.pki.tokens import JoinToken
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.pb.admin.v1 import admin_pb2_grpc
+
+JOIN_SECONDS = 15.0
+UNREACHABLE = "see whether these addresses are reachable from here; repeating the join is safe"
+ROTATED = "if the authority was rotated since, make a new token: `dwctl node join-token`; compare the clocks"
+"""The hint for nodes whose certificates were not signed by the token's authority."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinResult:
+    """What the cluster answered. `certificate` and `authority` are PEM, `nodes` the gRPC addresses of the members."""
+
+    cluster: ClusterId
+    certificate: bytes
+    authority: bytes
+    sealed_keyring: bytes = field(repr=False)
+    nodes: Mapping[NodeId, str]
+
+
+class _EmptyDirectory:
+    """An empty directory. A joining node dials addresses, not node ids."""
+
+    def address(self, node_id: NodeId) -> str:
+        raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+
+
+async def ask_to_join(token: JoinToken, newcomer: JoiningNode) -> JoinResult:
+    """The first node that answers decides; one that cannot be reached is passed over.
+
+    Raises AlreadyExists (the name is taken), PermissionDenied (token used or unknown), Unavailable (nobody answers).
+    """
+    request = _request(newcomer)
+    channels = Channels(token.credential, _EmptyDirectory())
+    failed: list[str] = []
+    untrusted = False
+    try:
+        for address in token.addresses:
+            stub = admin_pb2_grpc.AdminStub(channels.to_address(address))
+            try:
+                reply: pb.JoinReply = await call(stub.Join, request, seconds=JOIN_SECONDS, mutation=False)
+            except DwError as error:
+                if not error.retryable:
+                    raise
+                failed.append(f"{address}: {error.message}")
+                untrusted = untrusted or error.code == "rpc.untrusted"
+            else:
+                return _admitted(reply)
+    finally:
+        await channels.close()
+    raise Unavailable(
+        "join.no_node_answers",
+        "no node of the cluster let this one in:\n  " + "\n  ".join(failed),
+        hint=ROTATED if untrusted else UNREACHABLE,
+    )
+
+
+def _request(newcomer: JoiningNode) -> pb.JoinRequest:
+    return pb.JoinRequest(
+        name=newcomer.name,
+        node_id=hex_id(newcomer.node),
+        certificate_request=newcomer.request,
+        sealing_key=newcomer.sealing_key,
+        grpc=newcomer.addresses.grpc,
+        s3=newcomer.addresses.s3,
+        admin=newcomer.addresses.admin,
+        region=newcomer.domain.region,
+        zone=newcomer.domain.zone,
+        rack=newcomer.domain.rack,
+        version_newest=newcomer.version_newest,
+    )
+
+
+def _admitted(reply: pb.JoinReply) -> JoinResult:
+    return JoinResult(
+        cluster=ClusterId(reply.cluster_id),
+        certificate=reply.certificate,
+        authority=reply.authority,
+        sealed_keyring=reply.sealed_keyring,
+        nodes={NodeId(parse_hex_id(node.id)): node.grpc for node in reply.nodes},
+    )

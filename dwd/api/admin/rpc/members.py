@@ -1,0 +1,140 @@
+"""Operators' changes of who is a member: judged where the group is led, kept in control, carried out by the worker
+(`dwd.meta.core.pins` says why so).
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.leaders import at_leader
+from dwd.api.admin.rpc.raft_status import role_name
+from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
+from dwd.meta.core import pins
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.membership import THREE_AND_TWO, Desired, desired, pin_of
+from dwd.meta.core.pins import Pin, voters_setting
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import consensus_pb2 as pb
+from dwd.raft.core.types import MemberRole
+from dwd.raft.status import GroupStatus
+
+REACHABLE_SECONDS = 3.0
+TURNING = "witnesses take five nodes; while members change their kind, the shard survives the loss of one node only"
+_Verb = pb.ChangeMembersRequest.Verb
+_log = structlog.get_logger("dwd.admin")
+
+
+async def change_members(
+    context: AdminContext, request: pb.ChangeMembersRequest, *, forwarded: bool
+) -> pb.ChangeMembersReply:
+    """Raises SafetyRefused, Conflict, AlreadyExists, NotFound, InvalidArgument, Unavailable."""
+    try:
+        return await at_leader(
+            context,
+            GroupId(request.group),
+            forwarded=forwarded,
+            here=lambda: _change(context, request),
+            there=lambda stub, seconds: call(stub.ChangeMembers, request, seconds=seconds, mutation=True),
+        )
+    except Unavailable:
+        if request.group != AUDIT_GROUP or request.verb != _Verb.AUTO or request.voters or forwarded:
+            raise
+    # A cluster outlives its audit trail, whose pin would keep the lost nodes from being removed.
+    name = pins.setting_of(AUDIT_GROUP)
+    changed = bool(context.meta.view.topology().setting(name)) and not request.dry_run
+    if changed:
+        await context.meta.control(SetSetting(name=name, value=""), deadline=context.deadline())
+    remark = "the group has no leader, so its members stay as they are until it has one"
+    return pb.ChangeMembersReply(group=AUDIT_GROUP, membership="auto", remarks=(remark,), changed=changed)
+
+
+async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb.ChangeMembersReply:
+    """On the leader, who knows best which members answer."""
+    group = GroupId(request.group)
+    topology = context.meta.view.topology()
+    status = context.host.status(group)
+    present = pin_of(topology, group)
+    wished, remarks = _wish(context, request, status, present)
+    before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(wished) if wished else ""
+    had = topology.setting(voters_setting(group))
+    voters = _voters(request) if request.voters else had
+    changes = before != after or had != voters
+    if request.voters and not request.dry_run:
+        await context.meta.control(SetSetting(name=voters_setting(group), value=voters), deadline=context.deadline())
+    if before != after and not request.dry_run:
+        command = SetSetting(name=pins.setting_of(group), value=after, expected=before)
+        await context.meta.control(command, deadline=context.deadline())
+        _log.info("members pinned" if wished else "members left to the cluster", group=group, wanted=after)
+    reply = pb.ChangeMembersReply(
+        group=group,
+        membership="pinned" if wished else "auto",
+        remarks=remarks,
+        changed=changes and not request.dry_run,
+    )
+    everywhere = group == CONTROL_GROUP
+    shown = wished or _pin_as(
+        group, desired(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
+    )
+    for node, role in sorted(shown.roles.items(), key=lambda item: (item[1], item[0])):
+        reply.wanted.add(node=hex_id(node), role=role_name(role))
+    return reply
+
+
+def _voters(request: pb.ChangeMembersRequest) -> str:
+    """Return the setting that stands for the voters asked for. Raises InvalidArgument."""
+    if request.voters not in {"5", THREE_AND_TWO} or request.verb != _Verb.AUTO or group_kind(request.group) != "shard":
+        raise InvalidArgument(
+            "raft.voters",
+            "voters are 5 or 3+2, and only a shard whose members the cluster chooses has that choice",
+            hint="for example: dwctl raft member auto 1 --voters 3+2",
+        )
+    return THREE_AND_TWO if request.voters == THREE_AND_TWO else ""
+
+
+def _pin_as(group: GroupId, members: Desired) -> Pin:
+    """What the cluster would choose, in the form of a pin."""
+    roles = {node: role for node in (*members.voting, *members.learners) if (role := members.role_of(node)) is not None}
+    return Pin(group=group, roles=roles)
+
+
+def _wish(
+    context: AdminContext, request: pb.ChangeMembersRequest, status: GroupStatus, present: Pin | None
+) -> tuple[Pin | None, tuple[str, ...]]:
+    """The members wanted after this, None for whoever the cluster thinks best; and remarks."""
+    if request.verb == _Verb.AUTO:
+        return None, (TURNING,) if request.voters else ()
+    node = node_named(context.meta.view.topology(), request.node).node
+    base = present or pins.as_it_is(status.group, status.configuration)
+    wished = _changed(base, request, node)
+    return wished, pins.judge(status.configuration, wished, reachable=_reachable(context, status), force=request.force)
+
+
+def _changed(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
+    match request.verb:
+        case _Verb.ADD:
+            role = pins.role_named(request.role) if request.role else MemberRole.LEARNER
+            return pins.add(base, node, role, name=request.node)
+        case _Verb.PROMOTE:
+            return pins.promote(base, node, name=request.node)
+        case _Verb.DEMOTE:
+            return pins.demote(base, node, name=request.node)
+        case _Verb.REMOVE:
+            return pins.remove(base, node, name=request.node)
+        case _:
+            raise InvalidArgument("raft.no_verb", "say what is to be done with the member")
+
+
+def _reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
+    """Members heard of lately, and nodes that are up and no members yet."""
+    members = {m.member.node: m for m in status.members}
+    up = {row.node for row in context.meta.view.topology().nodes if row.liveness is Liveness.UP} - set(members)
+    heard = {
+        node
+        for node, member in members.items()
+        if node == context.node or member.last_contact_seconds <= REACHABLE_SECONDS
+    }
+    return frozenset(up | heard)

@@ -1,0 +1,110 @@
+"""Describes an admin API call as a `Request`, and executes it inside the middleware chain."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dwd.api.admin.rpc.middleware.fields import audited_fields
+from dwd.api.plugins.access import EVERYBODY, METHODS, PREFIX
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.current import serving
+from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
+
+_NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Keys/SetBucketAtRest"})
+_WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
+_TARGETS = ("name", "id", "job", "kind", "user", "node")
+"""The first of these fields that a message has names the target of the audit event."""
+
+
+def effect_of(method: str) -> Effect:
+    """Returns the method's declared effect. Without one, the method is audited unless every role may call it."""
+    access = METHODS[PREFIX + method]
+    if access.effect is not None:
+        return access.effect
+    if access.roles == EVERYBODY:
+        return Effect.LOOK
+    return Effect.INSPECT if method.partition("/")[2].startswith(("Get", "List", "Show")) else Effect.ADMIN
+
+
+def call_of(caller: Request, method: str) -> Request:
+    """Returns the request for a method such as "Admin/CreateUser"."""
+    return caller.next(method, effect_of(method))
+
+
+def describe(request: Request, message: Message) -> None:
+    """Fills in the request from the message. For a stream, pass the first message."""
+    request.message = message
+    named: Any = getattr(message, "head", None)
+    if not isinstance(named, Message):
+        named = message
+    if request.action in _NAME_A_BUCKET or _text(named, "holder") == "bucket":
+        request.bucket = named.name
+    elif getattr(named, "is_bucket", False):
+        request.bucket = named.what
+    else:
+        request.bucket = _text(named, "bucket") or getattr(named, "arguments", {}).get("bucket", "")
+    request.key, request.version = _text(named, "key") or _text(named, "prefix"), _text(named, "version")
+    if request.effect is Effect.WRITE:
+        request.size = getattr(named, "size", 0)
+    if request.effect in _WITH_FIELDS or request.action == "Browsing/ShareObject":
+        request.fields = audited_fields(message)
+    if request.effect not in OF_OBJECTS:
+        request.target = next(
+            (text for name in _TARGETS if (text := _text(named, name)) not in {"", request.bucket}), ""
+        )
+
+
+async def unary(
+    middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]
+) -> Any:
+    """Raises whatever the middleware and the method raise."""
+    describe(request, message)
+    async with middleware.passing(request):
+        with serving(middleware, request):
+            return await behaviour(message)
+
+
+async def uploading(
+    middleware: Middleware,
+    request: Request,
+    messages: AsyncIterator[Message],
+    behaviour: Callable[[Any], Awaitable[Any]],
+) -> Any:
+    """Does what `unary` does, for a method that takes a stream."""
+    first = await anext(messages, None)
+
+    async def again() -> AsyncIterator[Message]:
+        if first is not None:
+            yield first
+            async for message in messages:
+                yield message
+
+    if first is not None:
+        describe(request, first)
+    async with middleware.passing(request):
+        with serving(middleware, request):
+            return await behaviour(again())
+
+
+async def streaming(
+    middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
+) -> AsyncGenerator[Any, None]:
+    """Works like `unary` for a method that streams its replies. The request is reported before the first reply."""
+    describe(request, message)
+    async with aclosing(behaviour(message)) as answers:
+        async with middleware.passing(request):
+            with serving(middleware, request):
+                first = await anext(answers, None)
+        if first is not None:
+            yield first
+            async for answer in answers:
+                yield answer
+
+
+def _text(message: Message, name: str) -> str:
+    value = getattr(message, name, "")
+    return value if isinstance(value, str) else ""

@@ -1,0 +1,96 @@
+"""Extracts the fields of an admin API call for the audit log, without secrets or object data.
+
+Invariants: bytes are never logged. A string is logged only if its field is listed in `AUDITED`, so a new field is
+withheld until someone reviews it. The same applies to job arguments and `AUDITED_ARGUMENTS`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
+from dwd.base.remarks import without_secrets
+
+AUDITED = frozenset(
+    """
+    access action add add_escrows address after arguments backup block bucket buckets channel channels comment
+    consistency content_type credential criticality cron depot detector detectors device encryption endpoint
+    endpoints escrows etag fingerprint format group_by hash holder hook id ids index job keep key kind labels
+    location matchers name named_key names networks node nodes outcome owner pace part place places
+    plan_hash prefix priorities profile purpose rack reason recipients region regions relearn_without remove
+    remove_devices remove_nodes repo request_id role rpo_guard s3_url scenario schedule schedules seen seen_etag
+    sender severities severity step strategy suffix tags target target_prefix teams tier types unset upload user
+    value version voters work zone framework note person pattern
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+AUDITED_ARGUMENTS = frozenset(
+    """
+    accounts approve at at_once authority auto_finalize backup bucket canary class connect convert criticality delete
+    depth device discard drain drill every fallback forget fresh from full group here hold instant leave method node
+    on_failure operators_minutes order outward overwrite pace pages policy prefix prefix_map profile rate reason
+    region regions remote replace repo return rows_per_second rpo rto runbook scenario serve shard soak speed
+    successor target there tier timeout to to_bucket versions waive zone
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+"""People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
+FREE_TEXT = frozenset({"comment", "note", "reason"})
+ITEMS_MAX = 100
+TEXT_CHARACTERS_MAX = 1_024
+_SECRET = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
+_URL = re.compile(r"(://)(?:\S*@)?([^\s/?#]*)\S*")
+
+
+def audited_fields(message: Message) -> str:
+    """Returns the fields that are set, as JSON."""
+    return json.dumps(_document(message), ensure_ascii=False, separators=(",", ":"))
+
+
+def _document(message: Message) -> dict[str, object]:
+    return {field.name: _field(field, value) for field, value in message.ListFields()}
+
+
+def _field(field: Any, value: Any) -> object:
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        if not _is_told(field):
+            return REDACTED
+        if field.name == "arguments":
+            return _arguments(value)
+        names = sorted(value)[:ITEMS_MAX]
+        return {_text(name): REDACTED if _SECRET.search(str(name)) else _text(value[name]) for name in names}
+    if not field.is_repeated:
+        return _single(field, value)
+    items = [_single(field, one) for one in value[:ITEMS_MAX]]
+    return items if len(value) <= ITEMS_MAX else [*items, f"and {len(value) - ITEMS_MAX} more"]
+
+
+def _arguments(arguments: Mapping[str, str]) -> dict[str, str]:
+    told = {name: _text(arguments[name], name) for name in sorted(AUDITED_ARGUMENTS.intersection(arguments))}
+    others = len(arguments) - len(told)
+    return {**told, REDACTED: f"{others} more"} if others else told
+
+
+def _single(field: Any, value: Any) -> object:
+    if isinstance(value, Message):
+        return _document(value)
+    if isinstance(value, str | bytes):
+        return _text(value, field.name) if _is_told(field) else REDACTED
+    if field.enum_type is not None and value in field.enum_type.values_by_number:
+        return field.enum_type.values_by_number[value].name
+    return str(value) if isinstance(value, float) else value
+
+
+def _is_told(field: Any) -> bool:
+    return field.name in AUDITED and not field.GetOptions().debug_redact
+
+
+def _text(value: object, name: str = "") -> str:
+    """A URL keeps only its scheme and host, because the rest of a webhook's address is its secret."""
+    if not isinstance(value, str):
+        return str(value) if isinstance(value, int) else REDACTED
+    text = _URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX])
+    return without_secrets(text) if name in FREE_TEXT else redact_text(text)[0]

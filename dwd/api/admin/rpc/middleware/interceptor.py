@@ -1,0 +1,142 @@
+"""Runs gRPC calls of the admin API through the middleware, for callers with certificates or tokens.
+
+Invariant: a forwarded call is not reported again, because the node that received it has already reported it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import secrets
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
+from typing import Any
+from urllib.parse import unquote
+
+from google.protobuf import descriptor_pool, message_factory
+from google.protobuf.message import DecodeError, Message
+
+from dwd.api.admin.rpc.middleware import calls
+from dwd.api.plugins.access import METHODS, PREFIX, role_name
+from dwd.base.errors import DwError, PermissionDenied
+from dwd.meta.core.control.rows import Role
+from dwd.net.keys.api_tokens import id_in_header
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Interface, Request
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.net.rpc.admission import Behaviour
+from dwd.net.rpc.guard import peer_of
+
+MESSAGE_SECONDS = 1.0
+
+
+def identify(request: Request, peer: Peer, role: Role | None) -> None:
+    """Notes who has been authenticated."""
+    request.who, request.role = str(peer), "" if role is None else role_name(role)
+    request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
+    request.certificate = peer.key.hex()
+
+
+class GrpcInterceptor:
+    """Implements `dwd.net.rpc.admission.CallInterceptor`."""
+
+    def __init__(self, middleware: Middleware, role_of: Callable[[Peer], Role]) -> None:
+        self._middleware = middleware
+        self._role_of = role_of
+
+    def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
+        access = METHODS.get(method)
+        if access is None or not (access.roles or access.effect):
+            return behaviour
+
+        def is_passed_on(context: Any) -> bool:
+            return bool(access.roles) and peer_of(context).kind is PeerKind.NODE
+
+        async def answer(message: Any, context: Any) -> Any:
+            if is_passed_on(context):
+                return await behaviour(message, context)
+            carry_out = calls.uploading if takes_stream else calls.unary
+            request = await self._screened(method, context)
+            return await carry_out(self._middleware, request, message, lambda given: behaviour(given, context))
+
+        async def answers(message: Any, context: Any) -> AsyncGenerator[Any, None]:
+            if is_passed_on(context):
+                source = behaviour(message, context)
+            else:
+                request = await self._screened(method, context)
+                source = calls.streaming(self._middleware, request, message, lambda given: behaviour(given, context))
+            async with aclosing(source):
+                async for one in source:
+                    yield one
+
+        return answers if inspect.isasyncgenfunction(behaviour) else answer
+
+    async def refuse(
+        self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
+    ) -> DwError:
+        is_node = peer is not None and peer.kind is PeerKind.NODE
+        if is_node and not isinstance(error, PermissionDenied):
+            return error
+        request = self._request(method, context, peer)
+        try:
+            if not is_node:
+                await self._middleware.screen(request)
+            if request.role and error.code == "access.role":
+                await _describe(request, message, context)
+        except DwError as screened:
+            error = screened
+        finally:  # also if the caller leaves meanwhile
+            self._middleware.refuse(request, error)
+        return error
+
+    async def _screened(self, method: str, context: Any) -> Request:
+        peer = peer_of(context)
+        request = self._request(method, context, peer)
+        try:
+            if peer.kind is not PeerKind.NODE:
+                await self._middleware.screen(request)
+        except DwError as error:
+            self._middleware.refuse(request, error)
+            raise
+        return request
+
+    def _request(self, method: str, context: Any, peer: Peer | None) -> Request:
+        headers = {name: value for name, value in context.invocation_metadata() or () if isinstance(value, str)}
+        request = Request(
+            door=Interface.GRPC,
+            id=secrets.token_hex(8),
+            address=_address(context.peer()),
+            tls_version="1.2",
+            headers=headers,
+        )
+        if peer is None:
+            request.credential = id_in_header(headers.get("authorization", ""))
+        else:
+            identify(request, peer, self._role(peer))
+        if method in METHODS:
+            return calls.call_of(request, method.removeprefix(PREFIX))
+        return request.next(method, Effect.LOOK)
+
+    def _role(self, peer: Peer) -> Role | None:
+        if peer.kind in {PeerKind.OPERATOR, PeerKind.BEARER}:
+            with suppress(DwError):
+                return self._role_of(peer)
+        return None
+
+
+async def _describe(request: Request, message: Any, context: Any) -> None:
+    """Records the details of a denied call. The message of a stream or of a call with a token must be read first."""
+    with suppress(TimeoutError, DecodeError, KeyError):
+        if not isinstance(message, Message):
+            async with asyncio.timeout(MESSAGE_SECONDS):
+                message = await context.read()
+        if isinstance(message, bytes):
+            method = descriptor_pool.Default().FindMethodByName(PREFIX[1:] + request.action.replace("/", "."))
+            message = message_factory.GetMessageClass(method.input_type).FromString(message)
+        if isinstance(message, Message):
+            calls.describe(request, message)
+
+
+def _address(peer: str) -> str:
+    """GRPC writes "ipv4:10.0.0.1:5000" or "ipv6:%5B::1%5D:5000"."""
+    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")

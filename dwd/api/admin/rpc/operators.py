@@ -1,0 +1,109 @@
+"""The Operators service: messages in, messages out; the verbs stand in `dwd.api.admin.operators`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import operators
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.scopes import scope_of
+from dwd.api.plugins.access import role_name
+from dwd.base.ids import hex_id, stamp_ms
+from dwd.meta.core.control.rows import OperatorRow
+from dwd.net.pki.renewal import Alarm
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import operators_pb2 as pb
+from dwd.pb.admin.v1 import operators_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class OperatorsServicer(operators_pb2_grpc.OperatorsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        operators_pb2_grpc.add_OperatorsServicer_to_server(self, server)
+
+    async def AddOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
+        issued = await operators.add_operator(
+            self._context,
+            request.name,
+            operators.parse_role(request.role),
+            request.certificate_request,
+            added_by=str(peer_of(context)),
+            buckets=request.buckets,
+        )
+        return self._issued(issued)
+
+    async def ListOperators(self, request: pb.ListOperatorsRequest, context: Context) -> pb.ListOperatorsReply:
+        found, now = await operators.list_operators(self._context), self._context.clock.unix_ms()
+        infos = [self._info(row, now) for row in found.operators]
+        return pb.ListOperatorsReply(operators=infos, known=found.known, now_unix_ms=now)
+
+    async def RenewOperator(self, request: pb.RenewOperatorRequest, context: Context) -> pb.IssuedOperator:
+        return self._issued(
+            await operators.renew_operator(self._context, peer_of(context), request.certificate_request)
+        )
+
+    async def RevokeOperator(self, request: pb.RevokeOperatorRequest, context: Context) -> pb.OperatorInfo:
+        row = await operators.revoke_operator(self._context, request.name, by=str(peer_of(context)))
+        return operator_info(row, self._context.clock.unix_ms())
+
+    async def WhoAmI(self, request: pb.WhoAmIRequest, context: Context) -> pb.WhoAmIReply:
+        peer = peer_of(context)
+        return pb.WhoAmIReply(
+            name=peer.name,
+            role=role_name(self._context.role_of(peer)),
+            ends_unix_ms=peer.expires_unix_ms,
+            cluster_id=self._context.cluster,
+            now_unix_ms=self._context.clock.unix_ms(),
+        )
+
+    async def IssueOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
+        peer, wanted = peer_of(context), request.certificate_request
+        return self._issued(await operators.issue_operator(self._context, peer, request.name, request.role, wanted))
+
+    def _info(self, row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
+        info = operator_info(row, now_ms)
+        info.buckets.extend(scope_of(self._context.meta.view, row.name, row.key))
+        return info
+
+    def _issued(self, found: operators.Issued) -> pb.IssuedOperator:
+        cluster = found.topology.cluster
+        return pb.IssuedOperator(
+            operator=self._info(found.row, self._context.clock.unix_ms()),
+            certificate=found.certificate,
+            authority=found.authority,
+            cluster_name=cluster.name if cluster is not None else "",
+            nodes=[
+                pb.Place(
+                    id=hex_id(row.node),
+                    name=row.name,
+                    grpc=row.addresses.grpc,
+                    s3=row.addresses.s3,
+                    admin=row.addresses.admin,
+                )
+                for row in found.topology.nodes
+            ],
+        )
+
+
+def operator_info(row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
+    alarm = operators.alarm_of_operator(row, now_ms)
+    return pb.OperatorInfo(
+        name=row.name,
+        role=role_name(row.role),
+        state=operators.state_of(row, now_ms),
+        ends_unix_ms=row.expires_unix_ms,
+        created_unix_ms=stamp_ms(row.created),
+        changed_unix_ms=stamp_ms(row.changed),
+        added_by=row.added_by,
+        key=row.key.hex(),
+        alarm="" if alarm is Alarm.NONE else alarm.name.lower(),
+    )

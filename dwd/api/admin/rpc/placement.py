@@ -1,0 +1,102 @@
+"""The Placement service: which devices hold the fragments of an object."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.base.blocks import StoredBlock, lies_in_depot
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import hex_id
+from dwd.base.versions import CURRENT
+from dwd.blocks.healing.core.needs import BlockNeeds
+from dwd.blocks.placement.core.profiles import Kind, parse_scheme
+from dwd.blocks.reader import locations
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.objects.context import require_object
+from dwd.objects.core.names import KEY
+from dwd.objects.core.version_names import parse_version
+from dwd.pb.admin.v1 import placement_pb2 as pb
+from dwd.pb.admin.v1 import placement_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+BLOCKS_PER_PAGE = 32
+OFFSET_MAX = 2**62
+"""SQLite's integers end soon after."""
+
+
+class PlacementServicer(placement_pb2_grpc.PlacementServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        placement_pb2_grpc.add_PlacementServicer_to_server(self, server)
+
+    async def LocateObject(self, request: pb.LocateObjectRequest, context: Context) -> pb.ObjectPlacement:
+        node, bucket, key = self._context, request.bucket, request.key
+        KEY.check(key)
+        if request.offset > OFFSET_MAX:
+            raise InvalidArgument("placement.offset", "no object is that large", hint="leave the offset out")
+        deadline = node.deadline()
+        await node.objects.bucket(OPERATOR, bucket, deadline=deadline)
+        version = parse_version(request.version) if request.version else CURRENT
+        query = GetObject(bucket=bucket, key=key, offset=request.offset, limit=BLOCKS_PER_PAGE, version=version)
+        answer = await node.meta.read(query, deadline=deadline)
+        row = require_object(answer, bucket, key, request.version)
+        return pb.ObjectPlacement(
+            bucket=bucket,
+            key=key,
+            size=row.size,
+            shard=node.meta.view.group_of(bucket, key),
+            inline=row.inline_bytes >= 0,
+            blocks=[_block(node, placed) for placed in answer.blocks],
+            next_offset=answer.blocks[-1].end if answer.more else 0,
+        )
+
+
+def _block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlacement:
+    """Raises Unavailable blocks.layout_unknown."""
+    row = placed.owned.stored
+    found = pb.BlockPlacement(
+        block=row.block.hex(),
+        offset=placed.offset,
+        length=placed.end - placed.offset,
+        profile=row.profile,
+        shared=placed.member is not None,
+        state="elsewhere",
+    )
+    if not lies_in_depot(row.profile):
+        found.fragments.extend(_fragments(context, row))
+        found.needed = parse_scheme(row.profile).data
+        if verdict := context.healing.walker.verdict(row):
+            found.state, found.survives = _state(verdict), verdict.survives
+    return found
+
+
+def _fragments(context: AdminContext, row: StoredBlock) -> Iterator[pb.FragmentPlacement]:
+    scheme, where = parse_scheme(row.profile), locations(context.topology, row)
+    devices, members = context.topology.devices(), context.meta.view.topology()
+    lent = {handoff.index for handoff in row.handoffs}
+    for index in range(scheme.fragments):
+        kind = "copy" if scheme.kind is Kind.COPIES else "data" if index < scheme.data else "parity"
+        found = pb.FragmentPlacement(index=index, kind=kind, state="missing", lent=index in lent)
+        if index in where:
+            found.device, found.state = hex_id(where[index]), "lost"
+            if view := devices.get(where[index]):
+                member = members.node(view.node)
+                found.node = member.name if member else hex_id(view.node)
+                found.state, found.zone = view.health.value, view.zone
+        yield found
+
+
+def _state(verdict: BlockNeeds) -> str:
+    if verdict.survives < 0:
+        return "unreadable"
+    return "exposed" if verdict.exposed else "degraded" if verdict.degraded else "whole"

@@ -1,0 +1,162 @@
+"""The Regions service: messages in, messages out; the verbs stand in `dwd.api.admin.regions`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import regions
+from dwd.api.admin.context import AdminContext
+from dwd.base.crdt.clock import region_of
+from dwd.base.errors import Conflict, DwError
+from dwd.base.ids import job_name
+from dwd.base.regions import Region
+from dwd.meta.core.control.replication.commands import SumAccounts
+from dwd.net.pki.trust import authority_names
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import regions_pb2 as pb
+from dwd.pb.admin.v1 import regions_pb2_grpc
+from dwd.regions.accounts import clashes
+from dwd.regions.failover.seed_job import SeedKind
+from dwd.regions.membership.config_paxos import STEP_SECONDS
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class RegionsServicer(regions_pb2_grpc.RegionsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        regions_pb2_grpc.add_RegionsServicer_to_server(self, server)
+
+    async def InitRegion(self, request: pb.InitRegionRequest, context: Context) -> pb.RegionInfo:
+        deadline = self._context.deadline()
+        endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
+        made = await self._context.regions.enrolment.found(request.name, endpoints, request.priority, deadline=deadline)
+        return self._info(made.own)
+
+    async def InviteRegion(self, request: pb.InviteRegionRequest, context: Context) -> pb.InviteRegionReply:
+        token, expires = await regions.invite(
+            self._context, request.name, witness=request.witness, priority=request.priority, minutes=request.minutes
+        )
+        return pb.InviteRegionReply(token=token, expires_unix_ms=expires)
+
+    async def JoinRegion(self, request: pb.JoinRegionRequest, context: Context) -> pb.RegionInfo:
+        deadline = self._context.deadline()
+        endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
+        info = self._info((await self._context.regions.enrolment.join(request.token, endpoints, deadline=deadline)).own)
+        if info.seeding:
+            job, _ = await self._context.jobs.start(
+                SeedKind.name,
+                {},
+                agreed="",
+                force=False,
+                asked_by=str(peer_of(context)),
+                deadline=self._context.deadline(),
+            )
+            info.job = job_name(job)
+        return info
+
+    async def SecedeRegion(self, request: pb.SecedeRegionRequest, context: Context) -> pb.RegionInfo:
+        return self._info((await self._context.regions.paxos.secede(deadline=self._context.deadline())).own)
+
+    async def BelieveRoster(self, request: pb.BelieveRosterRequest, context: Context) -> pb.ListRegionsReply:
+        paxos, deadline = self._context.regions.paxos, self._context.deadline()
+        charter = await paxos.change(lambda same: same, believed=request.fingerprint, deadline=deadline)
+        return pb.ListRegionsReply(regions=map(self._info, charter.regions), revision=charter.revision)
+
+    async def ListRegions(self, request: pb.ListRegionsRequest, context: Context) -> pb.ListRegionsReply:
+        before = self._context.meta.view.federation()
+        if before is None:
+            return pb.ListRegionsReply()
+        answers = await self._context.regions.gossip.greet_all(before)
+        charter = (self._context.meta.view.federation() or before).charter
+        infos = [
+            self._info(one, answers.get(one.name) if one in charter.members() else None) for one in charter.regions
+        ]
+        return pb.ListRegionsReply(regions=infos, revision=charter.revision)
+
+    async def SetRegion(self, request: pb.SetRegionRequest, context: Context) -> pb.RegionInfo:
+        wish = regions.RegionSpec(
+            endpoints=tuple(request.endpoints),
+            s3_url=request.s3_url if request.HasField("s3_url") else None,
+            labels=tuple(request.labels),
+            priority=request.priority if request.HasField("priority") else None,
+            paused=request.paused if request.HasField("paused") else None,
+        )
+        return self._info(await regions.set_region(self._context, request.name, wish))
+
+    async def ShowAccounts(self, request: pb.ShowAccountsRequest, context: Context) -> pb.ShowAccountsReply:
+        deadline = self._context.deadline()
+        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        names = {region.number: region.name for region in federation.charter.regions}
+        return pb.ShowAccountsReply(
+            regions=await asyncio.gather(*map(self._compared, () if federation.own.witness else federation.peers())),
+            buckets=[
+                pb.UnsettledBucket(
+                    bucket=bucket.name,
+                    made_in=names.get(region_of(bucket.identity), ""),
+                    reason=regions.why_unsettled(self._context, bucket),
+                )
+                for bucket in (await self._context.meta.read(SumAccounts(), deadline=deadline)).unsettled
+            ],
+        )
+
+    async def MergeBucket(self, request: pb.MergeBucketRequest, context: Context) -> pb.MergeBucketReply:
+        meta, deadline = self._context.meta, self._context.deadline()
+        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        unsettled = (await meta.read(SumAccounts(), deadline=deadline)).unsettled
+        row = meta.view.bucket(request.bucket)
+        others = [one for one in unsettled if one.name == request.bucket and clashes.is_clash(meta.view, one)]
+        if row is None or not others:
+            raise Conflict(
+                "geo.no_clash",
+                f"this region and another do not each have a bucket of their own named {request.bucket[:64]!r}",
+                hint="`dwctl region accounts` lists the names that clash",
+            )
+        commands = [clashes.asked_merge(meta.view, federation, one) for one in others]
+        merged = [
+            pb.MergedBucket(
+                made_in=federation.charter.numbered(region_of(one.identity)).name,
+                owner=clashes.owner_of(one),
+                differences=clashes.differences(meta.view, one),
+            )
+            for one in others
+        ]
+        for command in () if request.dry_run else commands:
+            await meta.control(command, deadline=deadline)
+        return pb.MergeBucketReply(bucket=row.name, owner=row.owner, merged=merged)
+
+    async def _compared(self, region: Region) -> pb.AccountsOfRegion:
+        try:
+            equal = await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS))
+        except DwError as error:
+            return pb.AccountsOfRegion(region=region.name, trouble=error.message)
+        return pb.AccountsOfRegion(region=region.name, equal=equal)
+
+    def _info(self, region: Region, answer: float | DwError | None = None) -> pb.RegionInfo:
+        known = self._context.meta.view.federation()
+        return pb.RegionInfo(
+            name=region.name,
+            number=region.number,
+            cluster=region.cluster,
+            epoch=region.epoch,
+            state=region.state.name.lower(),
+            witness=region.witness,
+            priority=region.priority,
+            endpoints=region.endpoints,
+            s3_url=region.s3_url,
+            labels=region.labels,
+            authorities=authority_names(region.authorities.encode()),
+            seeding=region.seeding,
+            clients_go_to=known.charter.numbered(region.successor).name if known and region.successor else "",
+            own=region.cluster == self._context.cluster,
+            round_trip_seconds=None if isinstance(answer, DwError) else answer,
+            trouble=answer.message if isinstance(answer, DwError) else "",
+        )

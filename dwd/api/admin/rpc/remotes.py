@@ -1,0 +1,97 @@
+"""The Remotes service: messages in, messages out; the verbs stand in `dwd.api.admin.remotes`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import remotes
+from dwd.api.admin.context import AdminContext
+from dwd.base.ids import job_name, stamp_ms
+from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.net.rpc.guard import peer_of
+from dwd.objects.s3client.core.features import Features
+from dwd.objects.transfer.mirrors import Mirror, mirrors
+from dwd.objects.transfer.remote_features import features_of
+from dwd.pb.admin.v1 import remotes_pb2 as pb
+from dwd.pb.admin.v1 import remotes_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class RemotesServicer(remotes_pb2_grpc.RemotesServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        remotes_pb2_grpc.add_RemotesServicer_to_server(self, server)
+
+    async def SetRemote(self, request: pb.SetRemoteRequest, context: Context) -> pb.RemoteInfo:
+        spec = remotes.RemoteSpec(
+            name=request.name,
+            endpoint=request.endpoint,
+            region=request.region,
+            virtual_host=request.virtual_host,
+            authority=request.authority,
+            source=remotes.parse_source(request.source),
+            profile=request.profile,
+            access_key=request.access_key,
+            secret_key=request.secret_key,
+            session_token=request.session_token,
+        )
+        return remote_info(await remotes.set_remote(self._context, spec, by=str(peer_of(context))))
+
+    async def ListRemotes(self, request: pb.ListRemotesRequest, context: Context) -> pb.ListRemotesReply:
+        rows = await remotes.list_remotes(self._context)
+        topology = self._context.meta.view.topology()
+        return pb.ListRemotesReply(remotes=[remote_info(row, features_of(topology, row)) for row in rows])
+
+    async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
+        now = self._context.clock.unix_ms()
+        return pb.ListMirrorsReply(mirrors=[mirror_info(one, now) for one in mirrors(self._context.meta.view)])
+
+    async def RemoveRemote(self, request: pb.RemoveRemoteRequest, context: Context) -> pb.RemoveRemoteReply:
+        await remotes.remove_remote(self._context, request.name, by=str(peer_of(context)))
+        return pb.RemoveRemoteReply()
+
+
+def remote_info(row: RemoteRow, features: Features | None = None) -> pb.RemoteInfo:
+    return pb.RemoteInfo(
+        name=row.name,
+        endpoint=row.endpoint,
+        region=row.region,
+        virtual_host=row.virtual_host,
+        own_authority=bool(row.authority),
+        source=remotes.source_name(row.source),
+        profile=row.profile,
+        access_key=row.access_key,
+        changed_unix_ms=stamp_ms(row.changed),
+        changed_by=row.changed_by,
+        probed=features is not None,
+        supports=sorted(one.value for one in features or ()),
+    )
+
+
+def mirror_info(mirror: Mirror, now_ms: int) -> pb.MirrorInfo:
+    spec, following, tally = mirror.spec, mirror.following, mirror.following.tally
+    here, there = spec.between.here, spec.between.url
+    return pb.MirrorInfo(
+        job=job_name(mirror.job.job),
+        state=mirror.job.state.name.lower(),
+        source=here if spec.outward else there,
+        target=there if spec.outward else here,
+        every_seconds=spec.every_seconds,
+        lag_seconds=following.lag_seconds(now_ms),
+        next_unix_ms=following.next_ms,
+        objects=tally.objects,
+        bytes=tally.bytes,
+        copied=tally.copied,
+        copied_bytes=tally.copied_bytes,
+        deleted=tally.deleted,
+        troubles=tally.trouble_count,
+        waits_for=mirror.job.blocker,
+    )

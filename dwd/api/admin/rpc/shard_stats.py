@@ -1,0 +1,146 @@
+"""Collects shard statistics from the leaders, or the last known values from other replicas.
+
+Invariant: a total over all shards is given only if every shard's leader has reported. An unknown value is absent,
+never 0.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Sequence
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, group_kind
+from dwd.pb.admin.v1 import admin_pb2 as pb
+
+FIGURES_SECONDS = 1.0
+"""A shard that takes longer to count is omitted. This is shorter than the caller's timeout."""
+SILENT_SECONDS = 3.0
+"""A leader that has been silent this long may no longer be the leader."""
+
+
+async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> None:
+    """Adds the statistics of the shards that this node leads, and of leaderless shards with a replica here. Also adds
+    the totals, which older daemons use.
+    """
+    here = frozenset(context.host.groups())
+    found = await asyncio.gather(*(_figures(context, group) for group in context.meta.shards() if group in here))
+    reply.shards.extend(figures for figures in found if figures is not None)
+    reply.by_shard = True
+    _sum(reply.usage, reply.redundancy, (figures for figures in reply.shards if figures.leads))
+
+
+async def _figures(context: AdminContext, group: GroupId) -> pb.ShardFigures | None:
+    leads = context.meta.leads(group)
+    if not leads and not _is_orphaned(context, group):
+        return None
+    figures = pb.ShardFigures(group=group, leads=leads)
+    try:
+        async with asyncio.timeout(FIGURES_SECONDS):
+            if leads:
+                counts = await context.meta.counts(group, deadline=context.deadline(FIGURES_SECONDS))
+            else:
+                counts = await context.meta.last_counts(group)
+                age = context.host.silent_seconds(group)
+                if age is not None:
+                    figures.age_seconds = age
+    except (TimeoutError, DwError):
+        return None
+    figures.objects, figures.bytes, figures.blocks = counts.objects, counts.bytes, counts.blocks
+    figures.blocks_short, figures.gc_pending = counts.not_fully_redundant, counts.gc_waiting
+    return figures
+
+
+def _is_orphaned(context: AdminContext, group: GroupId) -> bool:
+    """Returns whether this node has a replica of the group but knows no responsive leader."""
+    if not context.host.serves(group):
+        return False
+    leader = context.host.leader_node(group)
+    return not leader or context.host.last_contact(leader) > SILENT_SECONDS
+
+
+def add_stats(
+    reply: pb.ClusterStatusReply,
+    shards: Sequence[GroupId],
+    answers: Collection[pb.NodeStatusReply],
+    *,
+    buckets: int | None,
+) -> None:
+    """Adds the totals, or else the last known values. `buckets` is None if the control group's replica is stale."""
+    told = [figures for answer in answers for figures in _told_by(answer)]
+    reply.by_shard = True
+    led = {figures.group: figures for figures in told if figures.leads}
+    reply.unknown_shards.extend(group for group in shards if group not in led)
+    uncounted = {group for answer in answers for group in answer.uncounted_shards}
+    reply.uncounted_shards.extend(sorted(uncounted & set(shards)))
+    if buckets is not None:
+        reply.usage.buckets = buckets
+    if shards and not reply.unknown_shards:
+        _sum(reply.usage, reply.redundancy, led.values())
+        if not reply.uncounted_shards:
+            reply.redundancy.blocks_degraded = sum(answer.redundancy.blocks_degraded for answer in answers)
+            reply.redundancy.blocks_at_risk = sum(answer.redundancy.blocks_at_risk for answer in answers)
+    else:
+        _add_last_known(reply, shards, told)
+
+
+def _told_by(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
+    """Returns a node's statistics per shard. An older daemon reports only totals for the shards that it leads. These
+    are attributed to its first shard, so that the cluster totals are correct.
+    """
+    if answer.by_shard or not answer.HasField("usage"):
+        return answer.shards
+    led = [
+        group.group
+        for group in answer.groups
+        if group_kind(group.group) == "shard" and _is_led_by(group, answer.node.id)
+    ]
+    figures = [pb.ShardFigures(group=group, leads=True) for group in led]
+    if figures:
+        first, usage, redundancy = figures[0], answer.usage, answer.redundancy
+        first.objects, first.bytes, first.gc_pending = usage.objects, usage.bytes, redundancy.gc_pending
+        first.blocks, first.blocks_short = redundancy.blocks, redundancy.blocks_degraded
+    return figures
+
+
+def _is_led_by(group: pb.GroupInfo, node: str) -> bool:
+    return any(member.node == node and member.state == "leader" for member in group.members)
+
+
+def _add_last_known(reply: pb.ClusterStatusReply, shards: Sequence[GroupId], told: Iterable[pb.ShardFigures]) -> None:
+    best: dict[int, pb.ShardFigures] = {}
+    for figures in told:
+        known = best.get(figures.group)
+        if known is None or _rank(figures) < _rank(known):
+            best[figures.group] = figures
+    if not shards or any(group not in best for group in shards):
+        return
+    last = reply.last_known
+    _sum(last.usage, last.redundancy, best.values())
+    last.redundancy.blocks_degraded = sum(figures.blocks_short for figures in best.values())
+    old = [figures for figures in best.values() if not figures.leads]
+    if all(figures.HasField("age_seconds") for figures in old):
+        last.age_seconds = max((figures.age_seconds for figures in old), default=0.0)
+
+
+def _rank(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
+    """Returns a sort key that puts the most reliable report first."""
+    return not figures.leads, not figures.HasField("age_seconds"), figures.age_seconds
+
+
+def _sum(usage: pb.Usage, redundancy: pb.Redundancy, shards: Iterable[pb.ShardFigures]) -> None:
+    parts = list(shards)
+    usage.objects = sum(part.objects for part in parts)
+    usage.bytes = sum(part.bytes for part in parts)
+    redundancy.blocks = sum(part.blocks for part in parts)
+    redundancy.gc_pending = sum(part.gc_pending for part in parts)
+
+
+def buckets_known(context: AdminContext) -> int | None:
+    """Returns the number of buckets, or None if the local replica of the control group may be stale."""
+    try:
+        context.meta.freshness.require()
+        return len(context.meta.view.buckets())
+    except DwError:
+        return None

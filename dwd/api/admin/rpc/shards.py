@@ -1,0 +1,179 @@
+"""The Shards service: what `dwd.cluster.sharding` has measured and decided, as messages."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.rpc.leaders import from_node
+from dwd.base.errors import Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId, hex_id, job_name
+from dwd.cluster.sharding.busy import jobs_by_shard
+from dwd.cluster.sharding.core.budget import daily_budget
+from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, picked_for
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.forecast import ERROR_MAX, HORIZON, Forecaster
+from dwd.cluster.sharding.core.keys import Spread, key_text, load_median
+from dwd.cluster.sharding.core.rules import Rules, rules_of
+from dwd.cluster.sharding.core.split_policy import describe
+from dwd.cluster.sharding.rpc.reports import encode_load, encode_report
+from dwd.cluster.sharding.store import DECISIONS_KEPT
+from dwd.meta.core.load_sketch import HOT_KEYS
+from dwd.meta.core.membership import pin_of
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import shards_pb2 as pb
+from dwd.pb.admin.v1 import shards_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+HOT_SHARDS_MAX = 16
+
+
+class ShardsServicer(shards_pb2_grpc.ShardsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        shards_pb2_grpc.add_ShardsServicer_to_server(self, server)
+
+    async def ListShards(self, request: pb.ListShardsRequest, context: Context) -> pb.ListShardsReply:
+        return await self.listing()
+
+    async def listing(self) -> pb.ListShardsReply:
+        shards, rules = await self._context.shards.survey.shards(), self._rules()
+        return pb.ListShardsReply(shards=self._infos(shards, rules), mode=rules.mode)
+
+    async def ShowShard(self, request: pb.ShowShardRequest, context: Context) -> pb.ShowShardReply:
+        survey, rules = self._context.shards.survey, self._rules()
+        shard = await survey.shard(request.shard)
+        median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
+        return pb.ShowShardReply(
+            shard=self._infos((shard,), rules)[0],
+            pressure=str(rules.pressure(shard)),
+            spread=median.spread,
+            spread_words=describe(median),
+            load_median_hex=median.key.hex() if median.spread is Spread.SHARED else "",
+            pinned=pin_of(self._context.meta.view.topology(), shard.group) is not None,
+        )
+
+    async def ListHotKeys(self, request: pb.ListHotKeysRequest, context: Context) -> pb.ListHotKeysReply:
+        survey, limit = self._context.shards.survey, min(request.limit or HOT_KEYS, HOT_KEYS)
+        shards = [await survey.shard(request.shard)] if request.shard else list(await survey.shards())
+        shards.sort(key=lambda shard: -shard.load.operations)
+        found, remarks = [], []
+        bounds = [0.0, *(shard.load.operations for shard in shards[HOT_SHARDS_MAX:])]
+        for shard in shards[:HOT_SHARDS_MAX]:
+            keys = await survey.keys(shard)
+            bounds.append(keys.unlisted)
+            for one in keys.hot:
+                share = (one.operations - one.error) / keys.operations
+                figures = {"operations": one.operations, "error": one.error, "share": share}
+                found.append(pb.HotKeyInfo(key=key_text(one.key), shard=shard.group, **figures))
+            median = load_median(keys, shard.start, shard.end, trickle=self._rules().trickle)
+            if median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
+                remarks.append(f"shard {shard.group}: {describe(median)}")
+        found.sort(key=lambda one: -one.operations)
+        unlisted = max([*bounds, *(one.operations for one in found[limit:])])
+        return pb.ListHotKeysReply(keys=found[:limit], unlisted=unlisted, remarks=remarks)
+
+    async def ForecastShards(self, request: pb.ForecastShardsRequest, context: Context) -> pb.ForecastShardsReply:
+        own, rules = self._context, self._rules()
+        if request.shard:
+            own.meta.view.topology().shard_map.require(GroupId(request.shard))
+        if not own.meta.leads(CONTROL_GROUP):
+            leader = own.host.leader_node(CONTROL_GROUP)
+            if not leader or from_node(context):
+                raise Unavailable("raft.no_leader", "control has no leader now", hint="see `dwctl raft status 0`")
+            stub = shards_pb2_grpc.ShardsStub(own.channels.to(leader))
+            return await call(stub.ForecastShards, request, seconds=2 * PEER_SECONDS, mutation=False)
+        return pb.ForecastShardsReply(
+            shards=[
+                _forecast(group, watch.forecaster, rules, checks=bool(request.shard))
+                for group, watch in own.shards.balancer.watches.items()
+                if request.shard in {0, group}
+            ],
+            mode=rules.mode,
+            window_seconds=rules.window_seconds,
+            limit=rules.operations_limit,
+            error_max=ERROR_MAX,
+        )
+
+    async def ExplainShardMode(self, request: pb.ExplainShardModeRequest, context: Context) -> pb.ExplainShardModeReply:
+        own, rules = self._context, self._rules()
+        (ledger, _), shards = await own.shards.store.ledger(), await own.shards.survey.shards()
+        now_ms = own.clock.unix_ms()
+        return pb.ExplainShardModeReply(
+            chosen=rules.chosen,
+            mode=rules.mode,
+            nodes=len(own.meta.view.topology().nodes),
+            paused=rules.paused,
+            dry_run=rules.dry_run,
+            criteria=criteria_table(),
+            limits=rules.limits(),
+            window_seconds=rules.window_seconds,
+            gap_seconds=rules.gap_seconds,
+            gap_left_seconds=ledger.gap_left_seconds(now_ms, rules.gap_seconds),
+            budget_keys=daily_budget(sum(shard.objects for shard in shards), rules.budget_share),
+            spent_keys=ledger.spent(now_ms),
+        )
+
+    async def ListShardDecisions(
+        self, request: pb.ListShardDecisionsRequest, context: Context
+    ) -> pb.ListShardDecisionsReply:
+        rows = await self._context.shards.store.decisions(request.shard, request.limit or DECISIONS_KEPT)
+        return pb.ListShardDecisionsReply(decisions=[pb.ShardDecision(**asdict(row)) for row in rows])
+
+    async def TellShards(self, request: pb.TellShardsRequest, context: Context) -> pb.TellShardsReply:
+        reports = await self._context.shards.gauges.tell(set(map(GroupId, request.groups)), keys=request.keys)
+        return pb.TellShardsReply(reports=map(encode_report, reports))
+
+    def _rules(self) -> Rules:
+        return rules_of(self._context.meta.view.topology())
+
+    def _infos(self, shards: tuple[ShardFacts, ...], rules: Rules) -> list[pb.ShardInfo]:
+        view = self._context.meta.view
+        names, jobs = {row.node: row.name for row in view.topology().nodes}, jobs_by_shard(view)
+        infos = []
+        for shard in shards:
+            job = jobs.get(shard.group)
+            infos.append(
+                pb.ShardInfo(
+                    group=shard.group,
+                    start=key_text(shard.start),
+                    end=key_text(shard.end),
+                    leader=names.get(shard.leader, ""),
+                    voters=sorted(names.get(node) or hex_id(node) for node in shard.voters),
+                    objects=shard.objects,
+                    bytes=shard.bytes,
+                    load=encode_load(shard.load),
+                    pressure=rules.pressure(shard).share,
+                    job=job_name(job.job) if job else "",
+                    job_kind=job.kind if job else "",
+                )
+            )
+        return infos
+
+
+def criteria_table() -> list[pb.ShardModeCriteria]:
+    """Returns one row for each mode that can hold."""
+    manual = pb.ShardModeCriteria(mode=Mode.MANUAL, nodes=picked_for(Mode.MANUAL))
+    rows = (pb.ShardModeCriteria(mode=mode, nodes=picked_for(mode), **asdict(one)) for mode, one in CRITERIA.items())
+    return [manual, *rows]
+
+
+def _forecast(group: GroupId, forecaster: Forecaster, rules: Rules, *, checks: bool) -> pb.ShardForecast:
+    crossing, error = forecaster.crossing(rules.operations_limit), forecaster.error
+    return pb.ShardForecast(
+        shard=group,
+        operations=forecaster.load,
+        ahead=[forecaster.ahead(windows) for windows in range(1, HORIZON + 1)],
+        error=error,
+        state="learning" if error is None else "predicting" if forecaster.trusted else "stopped",
+        limit_in_seconds=None if crossing is None else crossing * rules.window_seconds,
+        checks=[pb.ForecastCheck(**asdict(check)) for check in forecaster.checks if checks],
+    )

@@ -1,0 +1,274 @@
+"""What one node knows of itself, and the cluster's status put together from every node's answer."""
+
+from __future__ import annotations
+
+import asyncio
+import resource
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.operators import operator_alarms
+from dwd.api.admin.regions import summary
+from dwd.api.admin.rpc.certificates import authority_infos, certificate_alarms, certificate_info, is_urgent
+from dwd.api.admin.rpc.cluster_health import assess_health
+from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
+from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, buckets_known
+from dwd.api.plugins.access import role_name
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
+from dwd.blocks.placement.stored import single_copy_buckets
+from dwd.features.alerting.api.queries import count_alerts
+from dwd.features.backup.restore import progress as restores
+from dwd.features.upgrade.core.status import Waits
+from dwd.features.upgrade.progress import upgrade_progress
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.raft.core.types import MemberRole, Role
+from dwd.raft.status import GroupStatus
+
+PAGE_BYTES = resource.getpagesize()
+
+
+async def node_status(context: AdminContext) -> pb.NodeStatusReply:
+    """This node alone, from memory and its own groups. Whatever is slow or full here, it answers within what those who
+    ask wait for: what is not known by then is left out.
+    """
+    row, now_ms = context.meta.view.topology().node(context.node), context.clock.unix_ms()
+    reply = pb.NodeStatusReply()
+    if row is not None:
+        reply.node.CopyFrom(node_info(row))
+    reply.node.id = hex_id(context.node)
+    reply.node.state = "up"
+    reply.node.version = context.version
+    reply.node.memory_bytes = resident_bytes()
+    reply.node.uptime_seconds = context.clock.monotonic() - context.started
+    reply.node.loop_lag_seconds = context.loop_lag()
+    reply.node.cpu_seconds = time.process_time()
+    clock = context.host.clock()
+    reply.node.clock_offset_seconds = clock.offset_seconds or 0.0
+    reply.node.clock_off = clock.off
+    reply.node.certificate.CopyFrom(certificate_info(context.certificate(), context.clock.unix_ms()))
+    disk = context.host.disk()
+    reply.node.sync_seconds = disk.sync_seconds or 0.0
+    reply.node.disk_slow = disk.slow
+    full = context.host.full()
+    if full is not None:
+        reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
+    trail = context.trail_standing()
+    reply.node.audit_lost = trail.lost
+    if trail.stalled:
+        reply.node.audit_waiting = trail.waiting
+    reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
+    reply.devices.extend(
+        pb.DeviceInfo(
+            id=hex_id(device.device),
+            node=hex_id(context.node),
+            path=device.path,
+            weight=device.weight,
+            state=state_of(device)[0],
+            used_bytes=device.used,
+            free_bytes=device.free,
+            total_bytes=device.total,
+            fragments=device.fragments,
+            reason=state_of(device)[1],
+            full_since_unix_ms=full_since_unix_ms(device, now_ms),
+        )
+        for device in await context.blocks.devices()
+    )
+    exposure = context.blocks.exposure()
+    reply.redundancy.blocks_degraded = exposure.degraded
+    reply.redundancy.blocks_at_risk = exposure.at_risk
+    reply.uncounted_shards.extend(exposure.uncounted)
+    await add_local_stats(context, reply)
+    return reply
+
+
+async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
+    """Every node is asked at once; who does not answer in time is shown as unreachable."""
+    topology = context.meta.view.topology()
+    answers = await asyncio.gather(*(_ask(context, row.node) for row in topology.nodes))
+    heard = {row.node: answer for row, answer in zip(topology.nodes, answers, strict=True) if answer is not None}
+    reply = pb.ClusterStatusReply(
+        cluster_id=context.cluster, answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch
+    )
+    if topology.cluster is not None:
+        reply.cluster_name = topology.cluster.name
+    if topology.layout is not None:
+        reply.layout_epoch = topology.layout.epoch
+    reply.regions = await summary(context)
+    with suppress(DwError):  # then it is not known
+        reply.alerts.CopyFrom(await count_alerts(context.alerts))
+    reply.now_unix_ms = context.clock.unix_ms()
+    reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
+    reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
+    add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
+    upgrade = upgrade_progress(context.meta, context.clock, (one.version for one in reply.nodes))
+    reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
+    reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
+    _add_operators(reply, context.meta.view.operators().operators)
+    reply.reasons.extend(restores.status_lines(context.dr))
+    reply.reasons.extend(context.regions.warnings())
+    if reply.health == "healthy" and (is_urgent(reply.nodes, reply.authorities) or restores.why_pending(context.dr)):
+        reply.health = "degraded"
+    return reply
+
+
+def add_answers(
+    reply: pb.ClusterStatusReply,
+    topology: Topology,
+    groups: Sequence[GroupId],
+    heard: dict[NodeId, pb.NodeStatusReply],
+    *,
+    buckets: int | None,
+) -> None:
+    """Fills in nodes, devices, groups, figures and health from what the nodes answered."""
+    _add_nodes(reply, topology, heard)
+    _add_absences(reply, topology)
+    _add_devices(reply, topology, heard)
+    _add_groups(reply, groups, heard.values())
+    _add_quarantines(reply, heard)
+    add_stats(reply, [group for group in groups if group_kind(group) == "shard"], heard.values(), buckets=buckets)
+    assess_health(reply)
+
+
+def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) -> None:
+    """Adds the operators in force and what is to be said of them. None of it makes the cluster less healthy."""
+    in_force = [row for row in rows if row.standing is Standing.ENABLED]
+    reply.operators.extend(
+        pb.OperatorLife(name=row.name, role=role_name(row.role), ends_unix_ms=row.expires_unix_ms) for row in in_force
+    )
+    reply.reasons.extend(operator_alarms(in_force, reply.now_unix_ms))
+
+
+async def _ask(context: AdminContext, node: NodeId) -> pb.NodeStatusReply | None:
+    if node == context.node:
+        return await node_status(context)
+    try:
+        stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
+        return await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=PEER_SECONDS, mutation=False)
+    except DwError:
+        return None
+
+
+def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
+    for row in topology.nodes:
+        info = node_info(row)
+        if row.node in heard:
+            info.MergeFrom(heard[row.node].node)
+        else:
+            info.state = "down" if row.liveness is Liveness.DOWN else "unreachable"
+        reply.nodes.append(info)
+
+
+def _add_absences(reply: pb.ClusterStatusReply, topology: Topology) -> None:
+    infos = {row.node: info for row, info in zip(topology.nodes, reply.nodes, strict=True)}
+    for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items():
+        if node in infos and absence.holds(reply.now_unix_ms):
+            infos[node].maintenance_until_unix_ms = absence.until_ms or 0
+            infos[node].maintenance_reason = absence.notice.reason
+    for node in absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
+        infos[node].failed_over = True
+
+
+def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
+    told = {device.id: device for answer in heard.values() for device in answer.devices}
+    for row in topology.devices:
+        info = pb.DeviceInfo(id=hex_id(row.device), node=hex_id(row.node), weight=row.weight, reason=row.reason)
+        if hex_id(row.device) in told:
+            info.MergeFrom(told[hex_id(row.device)])
+        elif row.state is DeviceState.ACTIVE:
+            info.state = "unreachable"
+        if row.state is not DeviceState.ACTIVE:
+            info.state = row.state.name.lower()
+        reply.devices.append(info)
+
+
+def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers: Iterable[pb.NodeStatusReply]) -> None:
+    """A group as its leader of the highest term sees it, or as anybody does when it has none."""
+    best: dict[int, tuple[tuple[bool, int, int], pb.GroupInfo]] = {}
+    for answer in answers:
+        for view in answer.groups:
+            leads = any(member.state == "leader" for member in view.members)
+            rank, group = (leads, view.term, view.applied_index), view.group
+            if group not in best or best[group][0] < rank:
+                best[group] = (rank, view)
+    reply.groups.extend(
+        best[one][1] if one in best else pb.GroupInfo(group=one, kind=group_kind(one)) for one in groups
+    )
+
+
+def _add_quarantines(reply: pb.ClusterStatusReply, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
+    """What a replica's own node knows of it, and its leader does not; and what a leader cannot mend."""
+    told: dict[int, dict[str, pb.GroupInfo]] = {}
+    for node, answer in heard.items():
+        for view in answer.groups:
+            if view.quarantined or view.alarm:
+                told.setdefault(view.group, {})[hex_id(node)] = view
+    for group in (one for one in reply.groups if one.group in told):
+        group.quarantined = ""
+        for member in group.members:
+            own = told[group.group].get(member.node)
+            if own is not None and own.quarantined:
+                member.state = "quarantined"
+                group.quarantined = own.quarantined
+            if own is not None and own.alarm:
+                group.alarm = own.alarm
+
+
+def node_info(row: NodeRow) -> pb.NodeInfo:
+    return pb.NodeInfo(
+        id=hex_id(row.node),
+        name=row.name,
+        region=row.domain.region,
+        zone=row.domain.zone,
+        rack=row.domain.rack,
+        grpc=row.addresses.grpc,
+        s3=row.addresses.s3,
+        admin=row.addresses.admin,
+        standing=row.standing.name.lower(),
+    )
+
+
+def group_info(status: GroupStatus) -> pb.GroupInfo:
+    info = pb.GroupInfo(
+        group=status.group,
+        kind=group_kind(status.group),
+        leader=hex_id(status.leader_node) if status.leader_node else "",
+        term=status.term,
+        commit_index=status.commit,
+        applied_index=status.applied,
+        last_index=status.last,
+        log_bytes=status.log_bytes,
+        quarantined=status.quarantined or "",
+        alarm=status.alarm or "",
+        hibernating=status.hibernating,
+    )
+    for member in status.members:
+        leads = member.member.replica == status.leader
+        here = member.member.replica == status.replica
+        state = "leader" if leads and status.role is Role.LEADER else member.state or "unknown"
+        info.members.append(
+            pb.MemberInfo(
+                node=hex_id(member.member.node),
+                replica=hex_id(member.member.replica),
+                role="voter" if member.member.role is MemberRole.VOTER else "learner",
+                leader=leads,
+                match_index=member.match,
+                applied_index=status.applied if here else 0,
+                last_contact_seconds=min(member.last_contact_seconds, 1e9),
+                state="failed" if here and status.failed is not None else state,
+            )
+        )
+    return info
+
+
+def resident_bytes() -> int:
+    """Resident memory of this process."""
+    return int(Path("/proc/self/statm").read_text().split()[1]) * PAGE_BYTES

@@ -1,0 +1,68 @@
+"""The Tokens service: messages in, messages out; the verbs stand in `dwd.api.admin.tokens`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import tokens
+from dwd.api.admin.context import AdminContext
+from dwd.base.ids import stamp_ms
+from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import tokens_pb2 as pb
+from dwd.pb.admin.v1 import tokens_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+_ACCESS_NAMES = {access: name for name, access in tokens.ACCESSES.items()}
+
+
+class TokensServicer(tokens_pb2_grpc.TokensServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        tokens_pb2_grpc.add_TokensServicer_to_server(self, server)
+
+    async def CreateToken(self, request: pb.CreateTokenRequest, context: Context) -> pb.Token:
+        row, word = await tokens.create_token(
+            self._context,
+            name=request.name,
+            role=request.role,
+            user=request.user,
+            scopes=tuple(tokens.parse_scope(s.bucket, s.prefix, s.access) for s in request.scopes),
+            days=request.days,
+            created_by=str(peer_of(context)),
+        )
+        return self._message(row, secret=word)
+
+    async def ListTokens(self, request: pb.ListTokensRequest, context: Context) -> pb.ListTokensReply:
+        rows = await tokens.list_tokens(self._context)
+        return pb.ListTokensReply(
+            tokens=[self._message(row) for row in rows], now_unix_ms=self._context.clock.unix_ms()
+        )
+
+    async def GetToken(self, request: pb.GetTokenRequest, context: Context) -> pb.Token:
+        return self._message(await tokens.find_token(self._context, request.id))
+
+    async def RevokeToken(self, request: pb.RevokeTokenRequest, context: Context) -> pb.Token:
+        return self._message(await tokens.revoke_token(self._context, request.id, by=str(peer_of(context))))
+
+    def _message(self, row: ApiTokenRow, *, secret: str = "") -> pb.Token:
+        return pb.Token(
+            id=row.token,
+            name=row.name,
+            role=row.role.name.lower(),
+            user=row.user,
+            scopes=[pb.Scope(bucket=s.bucket, prefix=s.prefix, access=_ACCESS_NAMES[s.access]) for s in row.scopes],
+            state=tokens.state_of(row, self._context.clock.unix_ms()),
+            expires_unix_ms=row.expires_unix_ms,
+            created_unix_ms=stamp_ms(row.created),
+            changed_unix_ms=stamp_ms(row.changed),
+            created_by=row.created_by,
+            secret=secret,
+        )

@@ -1,0 +1,128 @@
+"""The Topology service: messages in, messages out; the work stands in `dwd.cluster.survival`."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import islice
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.admission import Admission
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.policy import Goal
+from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
+from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.tree import LEVELS, tree_of
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.lookup import node_named, zone_named
+from dwd.meta.core.control.queries import GetBucket, GetTopology
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import topology_pb2 as pb
+from dwd.pb.admin.v1 import topology_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+GOALS_MAX = 500
+"""One page lists at most so many goals."""
+
+
+class TopologyServicer(topology_pb2_grpc.TopologyServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        topology_pb2_grpc.add_TopologyServicer_to_server(self, server)
+
+    async def ShowTree(self, request: pb.ShowTreeRequest, context: Context) -> pb.ShowTreeReply:
+        if request.down_to not in {"", *LEVELS}:
+            hint = f"one of {', '.join(LEVELS)}"
+            raise InvalidArgument("topology.no_such_level", f"not a level: {request.down_to[:40]!r}", hint=hint)
+        assessor = self._context.survival.assessor
+        return await assessor.survey.aside(partial(tree_reply, await assessor.picture(), request.down_to or LEVELS[-1]))
+
+    async def ListGoals(self, request: pb.ListGoalsRequest, context: Context) -> pb.ListGoalsReply:
+        meta, goal_of = self._context.meta, self._context.topology.goal
+        if request.bucket:
+            row = (await meta.read(GetBucket(name=request.bucket), deadline=self._context.deadline())).bucket
+            if row is None:
+                message = f"there is no bucket {request.bucket[:64]!r}"
+                raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
+            rows = [row]
+        else:
+            every = (row for page in meta.view.bucket_pages() for row in page if row.name > request.after)
+            rows = list(islice((row for row in every if goal_of(row.name) is not Goal.NONE), GOALS_MAX + 1))
+        goals = [
+            pb.GoalInfo(bucket=aim.bucket, goal=aim.policy.goal, state=one.state, reason=one.reason, remedy=one.remedy)
+            for aim, one in await self._context.survival.assessor.verdicts(rows[:GOALS_MAX])
+        ]
+        return pb.ListGoalsReply(goals=goals, more=len(rows) > GOALS_MAX)
+
+    async def ShowAutopilot(self, request: pb.ShowAutopilotRequest, context: Context) -> pb.ShowAutopilotReply:
+        nodes = [
+            pb.DeadNodeInfo(
+                name=one.row.name,
+                down_since_unix_ms=stamp_ms(one.row.liveness_since),
+                due_unix_ms=one.due_ms,
+                waits_for=one.waits_for,
+            )
+            for one in await self._context.survival.autopilot.review()
+        ]
+        topology = self._context.meta.view.topology()
+        return pb.ShowAutopilotReply(enabled=AUTOPILOT.of(topology), grace_seconds=GRACE.of(topology), nodes=nodes)
+
+    async def SetMaintenance(self, request: pb.SetMaintenanceRequest, context: Context) -> pb.SetMaintenanceReply:
+        meta, parts, by = self._context.meta, self._context.survival, str(peer_of(context))
+        topology = meta.view.topology()
+        named = [node_named(topology, name) for name in request.nodes]
+        rows = list(dict.fromkeys([*named, *(zone_named(topology, request.zone) if request.zone else ())]))
+        if not rows:
+            raise InvalidArgument("node.not_named", "say which nodes", hint="name them, or their zone with --zone")
+        parts.assessor.require_version("maintenance")
+        names = [row.name for row in rows]
+        if not request.seconds:
+            await parts.maintenance.end(rows, by=by)
+            return pb.SetMaintenanceReply(nodes=names)
+        await parts.maintenance.begin(rows, request.seconds, by=by, reason=request.reason)
+        topology = await meta.read(GetTopology(), deadline=self._context.deadline())
+        first = absences(topology, AbsenceKind.MAINTENANCE).get(rows[0].node)
+        return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
+
+    async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:
+        door = self._context.survival.door
+        return pb.TellTrafficReply(closed=door.admission() is Admission.CLOSED, requests=door.requests())
+
+
+def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
+    shown = LEVELS[: LEVELS.index(down_to) + 1]
+    domains = [
+        pb.FailureDomain(
+            level=branch.level,
+            name=branch.name,
+            depth=depth,
+            health=branch.health,
+            notes=branch.notes,
+            used_bytes=branch.used_bytes,
+            total_bytes=branch.total_bytes,
+            if_lost=_cost(branch.cost),
+        )
+        for depth, branch in tree_of(picture).walk()
+        if branch.level in shown
+    ]
+    return pb.ShowTreeReply(domains=domains, now=_cost(LossAnalysis(picture).now()), doubts=picture.stock.doubts())
+
+
+def _cost(cost: Cost) -> pb.LossCost:
+    return pb.LossCost(
+        fragments_spare=cost.fragments_spare,
+        unreadable=cost.unreadable,
+        votes_spare=cost.votes_spare,
+        groups_stopped=len(cost.stopped),
+        control_stopped=CONTROL_GROUP in cost.stopped,
+    )

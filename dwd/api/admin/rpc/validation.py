@@ -1,0 +1,91 @@
+"""The Validation service: what fields accept, what buckets ask of their objects, and verdicts on what is tried."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import grpc
+
+from dwd.api.admin import bucket_rules
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import InvalidArgument
+from dwd.base.validation.fields import Declared, declared, declared_as
+from dwd.objects.core.content_rules import ContentRules
+from dwd.objects.core.names import NEW_KEY
+from dwd.objects.values import ObjectHeaders
+from dwd.pb.admin.v1 import validation_pb2 as pb
+from dwd.pb.admin.v1 import validation_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class ValidationServicer(validation_pb2_grpc.ValidationServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._trying = asyncio.Lock()
+        """One object is tried at a time: as values its document takes ten times the memory of its bytes."""
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        validation_pb2_grpc.add_ValidationServicer_to_server(self, server)
+
+    async def ListFields(self, request: pb.ListFieldsRequest, context: Context) -> pb.ListFieldsReply:
+        found = (declared_as(request.name),) if request.name else declared()
+        return pb.ListFieldsReply(fields=[_field(one) for one in found])
+
+    async def TestField(self, request: pb.TestFieldRequest, context: Context) -> pb.Verdict:
+        """What is not UTF-8 is judged as it would be behind a door that takes bytes."""
+        try:
+            declared_as(request.name).check(request.value.decode("utf-8", "surrogateescape"))
+        except InvalidArgument as error:
+            return _refused(error)
+        return pb.Verdict(accepted=True)
+
+    async def GetBucketRules(self, request: pb.GetBucketRulesRequest, context: Context) -> pb.BucketRules:
+        return _rules(await bucket_rules.rules_of(self._context, request.bucket))
+
+    async def SetBucketRules(self, request: pb.SetBucketRulesRequest, context: Context) -> pb.BucketRules:
+        asked = request.rules
+        given = ContentRules(
+            bytes_max=asked.max_size,
+            types=tuple(asked.types),
+            key=asked.key,
+            plain_keys=asked.plain_keys,
+            schema=asked.schema,
+        )
+        return _rules(await bucket_rules.change_rules(self._context, request.bucket, given, request.unset))
+
+    async def TestBucketRules(self, request: pb.TestBucketRulesRequest, context: Context) -> pb.Verdict:
+        headers = ObjectHeaders(content_type=request.content_type or ObjectHeaders().content_type)
+        try:
+            NEW_KEY.check(request.key)
+            async with self._trying:
+                await bucket_rules.try_rules(
+                    self._context, request.bucket, request.key, headers, request.size, request.head
+                )
+        except InvalidArgument as error:
+            return _refused(error)
+        return pb.Verdict(accepted=True)
+
+
+def _field(one: Declared) -> pb.Field:
+    rules = [pb.FieldRule(name=name, allowed=allowed) for name, allowed in one.accepts]
+    return pb.Field(name=one.name, about=one.about, rules=rules)
+
+
+def _refused(error: InvalidArgument) -> pb.Verdict:
+    broken = pb.FieldRule(name=str(error.fields.get("rule", "")), allowed=str(error.fields.get("allowed", "")))
+    return pb.Verdict(broken=broken, code=error.code, message=error.message)
+
+
+def _rules(rules: ContentRules) -> pb.BucketRules:
+    return pb.BucketRules(
+        max_size=rules.bytes_max,
+        types=rules.types,
+        key=rules.key,
+        plain_keys=rules.plain_keys,
+        schema=rules.schema,
+    )

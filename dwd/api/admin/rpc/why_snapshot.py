@@ -1,0 +1,115 @@
+"""Takes the cluster snapshot for `dwctl why` from the current status of all nodes and of healing."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc import healing, status
+from dwd.api.admin.rpc.cluster_settings.in_use import all_on_nodes
+from dwd.api.admin.why.snapshot import ClusterSnapshot, DeferredRepair, DeviceSnapshot, GroupSnapshot, NodeSnapshot
+from dwd.base.ids import NodeId, parse_hex_id
+from dwd.cluster.survival.core.dead import AUTOPILOT, dead_nodes
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.queries import Topology
+from dwd.pb.admin.v1 import admin_pb2, heal_pb2, settings_pb2
+
+
+async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
+    """Asks every node, as `cluster status`, `heal status` and `settings explain` do."""
+    found, heal, settings = await asyncio.gather(
+        status.cluster_status(context), healing.cluster_healing(context), all_on_nodes(context)
+    )
+    seen = snapshot_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    return with_pending(seen, settings, context.meta.view.topology(), context.jobs.live(), found.now_unix_ms)
+
+
+def with_pending(
+    seen: ClusterSnapshot,
+    settings: Iterable[settings_pb2.SettingOnNode],
+    topology: Topology,
+    live: Sequence[JobRow],
+    now_ms: int,
+) -> ClusterSnapshot:
+    """Adds to each node the settings that have not taken effect there, and what autopilot means to do with it."""
+    behind = {one.node: one for one in settings if one.behind}
+    dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
+    waits = {one.row.name: one.waits_for or "it is due, and goes once its removal is found safe" for one in dead}
+    nodes = []
+    for node in seen.nodes:
+        told = behind.get(node.name, settings_pb2.SettingOnNode())
+        unapplied = tuple(dict.fromkeys(told.behind))
+        nodes.append(replace(node, unapplied=unapplied, unapplied_why=told.why, autopilot=waits.get(node.name, "")))
+    return replace(seen, nodes=tuple(nodes))
+
+
+def snapshot_of(
+    found: admin_pb2.ClusterStatusReply, heal: heal_pb2.HealStatusReply, silence: Callable[[str], float]
+) -> ClusterSnapshot:
+    """`silence` returns the seconds since the last contact with a node, or infinity if there was none."""
+    names = {node.id: node.name or node.id for node in found.nodes}
+    now_ms, degraded = found.now_unix_ms, found.redundancy
+    return ClusterSnapshot(
+        name=found.cluster_name or found.cluster_id,
+        health=found.health,
+        nodes=tuple(_node(node, silence(node.id), now_ms) for node in found.nodes),
+        devices=tuple(
+            DeviceSnapshot(
+                id=device.id,
+                node=device.node,
+                node_name=names.get(device.node, device.node),
+                state=device.state,
+                reason=device.reason,
+                full_seconds=_ago(device.full_since_unix_ms, now_ms) if device.full_since_unix_ms else None,
+            )
+            for device in found.devices
+        ),
+        groups=tuple(
+            GroupSnapshot(
+                group=group.group,
+                leader=names.get(group.leader, group.leader),
+                members=tuple((names.get(member.node, member.node), member.state) for member in group.members),
+                quarantined=group.quarantined,
+                alarm=group.alarm,
+            )
+            for group in found.groups
+        ),
+        parked=tuple(
+            DeferredRepair(
+                block=parked.block,
+                place=f"{parked.bucket}/{parked.key}",
+                reason=parked.reason,
+                tries=parked.tries,
+                again_seconds=parked.again_seconds,
+            )
+            for parked in heal.parked
+        ),
+        degraded=degraded.blocks_degraded if degraded.HasField("blocks_degraded") else None,
+        uncounted=bool(found.uncounted_shards) and not found.unknown_shards,
+    )
+
+
+def _node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
+    return NodeSnapshot(
+        id=node.id,
+        name=node.name or node.id,
+        state=node.state,
+        address=node.grpc,
+        standing=node.standing or "active",
+        silent_seconds=None if math.isinf(silent) else silent,
+        clock_offset_seconds=node.clock_offset_seconds,
+        clock_off=node.clock_off,
+        full=node.full,
+        full_seconds=_ago(node.full_since_unix_ms, now_ms),
+        disk_slow=node.disk_slow,
+        maintenance_until_unix_ms=node.maintenance_until_unix_ms,
+        maintenance_reason=node.maintenance_reason,
+        failed_over=node.failed_over,
+    )
+
+
+def _ago(unix_ms: int, now_ms: int) -> float:
+    return max(0.0, (now_ms - unix_ms) / 1000)

@@ -1,0 +1,169 @@
+"""Makes every operator change to settings: validates it against a version, and commits if that is still the latest.
+
+Invariants: a change is committed only on top of the version that it was validated against. So two operators cannot
+together create a contradiction that would have been rejected from either alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
+from dwd.api.admin.settings.names import key_words, text_words
+from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
+from dwd.api.admin.version_wait import await_version
+from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
+from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
+from dwd.base.remarks import kept_remark
+from dwd.base.settings.declaration import BAD_VALUE, AnySetting, Values
+from dwd.base.settings.keys import split_key
+from dwd.base.settings.proposal import Proposal
+from dwd.base.units import format_time
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.features.compliance.enforcement.floors import require_compliant
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.settings import table
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.net.middleware.current import changed
+
+ATTEMPTS = 10
+"""How many times a change is validated when other settings keep changing concurrently."""
+CHANGES_TOLD = 5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """A change that was validated against `version`."""
+
+    version: int
+    proposal: Proposal
+    reason: str = ""
+    notes: tuple[str, ...] = ()
+    pinned: bool = False
+    """The plan would mean something else on a later version, so any concurrent change makes it fail."""
+
+
+Planner = Callable[[Snapshot], Plan]
+
+
+def parse_edit(
+    setting: AnySetting,
+    text: str | None,
+    *,
+    node: NodeId | None = None,
+    bucket: str = "",
+    region: RegionId | None = None,
+    code: str = BAD_VALUE,
+) -> SettingEdit:
+    """Returns the edit that gives a setting what an operator wrote; None unsets it.
+
+    Raises InvalidArgument with `code`. Calls that have a released code of their own for a bad value pass that.
+    """
+    value = "" if text is None else setting.kind.store(setting.parse(text, code=code))
+    return SettingEdit(key=setting.key(node=node, bucket=bucket, region=region), value=value)
+
+
+async def change(context: AdminContext, requested: Collection[SettingEdit], *, by: str) -> None:
+    """Applies all of the edits or none. Raises whatever `plan_edits` and `apply_plan` raise."""
+    await apply_plan(context, lambda snapshot: plan_edits(context, requested, snapshot), by=by)
+
+
+def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapshot: Snapshot) -> Plan:
+    """Raises InvalidArgument settings.twice, settings.ineffective, and whatever `check_edits` raises."""
+    edits = {edit.key: edit.value for edit in requested}
+    if twice := [edit.key for edit in requested if edits[edit.key] != edit.value]:
+        message = f"{key_words(context, twice[0])} is given two values"
+        raise InvalidArgument("settings.twice", message, hint="name it once")
+    proposal = check_edits(context, edits, snapshot)
+    proposal.require_effective()
+    return Plan(version=snapshot.version, proposal=proposal)
+
+
+def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
+    """Raises InvalidArgument settings.contradiction, what `require_compliant` raises, and what the check of a value
+    against the cluster raises.
+    """
+    proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
+    proposal.require_consistent()
+    require_compliant(proposal)
+    for key, text in proposal.edits.items():
+        name, scope = split_key(key)
+        if (text or name in CHECKED_WHEN_UNSET) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):
+            check(context, Values(proposal.after, scope))
+    return proposal
+
+
+async def make_plan(context: AdminContext, planner: Planner, *, expected: int | None = None) -> Plan:
+    """Changes nothing. Raises Conflict settings.changed unless the settings are at the `expected` version."""
+    snapshot = await read_snapshot(context)
+    if expected is not None and expected != snapshot.version:
+        raise _changed(context, snapshot, snapshot.after(expected))
+    return planner(snapshot)
+
+
+async def apply_plan(
+    context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
+) -> tuple[Plan, int]:
+    """Returns the applied plan and the new version, once the local replica of the control group has it.
+
+    Raises Conflict settings.changed if someone else changed one of the same values concurrently, or any value since
+    the `expected` version.
+    """
+    reason = kept_remark(reason, "settings.reason")
+    await await_version(context, table.VERSION)
+    for _ in range(ATTEMPTS):
+        plan = await make_plan(context, planner, expected=expected)
+        try:
+            return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
+        except Conflict as error:
+            if error.code != "meta.settings_changed":
+                raise
+        snapshot = await read_snapshot(context)
+        if same := [row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits]:
+            raise _changed(context, snapshot, same)
+    raise Busy("settings.contended", "others keep changing the settings; nothing was changed", hint="try again")
+
+
+async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) -> int:
+    meta, proposal = context.meta, plan.proposal
+    if not proposal.edits:
+        return plan.version
+    edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
+    whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
+    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_depots_left(proposal))
+    receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
+    for key, text in proposal.edits.items():
+        changed(key, proposal.before.setting(key), text)
+    try:
+        await meta.refresh_view(deadline=context.deadline())
+    except Unavailable as error:
+        message = f"the settings were changed, but {error.message}"
+        raise Unavailable(error.code, message, hint="see them with `dwctl settings history` on another node") from error
+    return receipts[0].count
+
+
+def _depots_left(proposal: Proposal) -> Iterable[SetSetting]:
+    """Rewrites a tier's row when a storage class stops using it. That starts the grace period of its remote."""
+    left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
+    return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
+
+
+def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[SettingChangeRow]) -> Conflict:
+    lines = [
+        f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {key_words(context, row.key)} "
+        f"from {text_words(row.key, row.before) or 'unset'} to {text_words(row.key, row.after) or 'unset'}"
+        for row in list(changes)[:CHANGES_TOLD]
+    ]
+    if len(changes) > CHANGES_TOLD:
+        lines.append(f"  and {len(changes) - CHANGES_TOLD} more")
+    said = "were changed meanwhile, so nothing was done:" if lines else f"stand at version {snapshot.version}"
+    return Conflict(
+        "settings.changed",
+        "\n".join((f"the settings {said}", *lines)),
+        hint="look at `dwctl settings history`, then run the command again if you still want it",
+        version=snapshot.version,
+    )

@@ -1,0 +1,105 @@
+"""Checks values against the cluster as it is: what a declaration alone cannot tell."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from dwd.api.admin import profiles
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.policy import AUTO, Goal, Policy
+from dwd.base.settings.declaration import TIER, AnySetting, Values
+from dwd.base.settings.proposal import without_effect
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.healing.core.heal_settings import PACE
+from dwd.blocks.placement.core.choice import validate
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.goals import GOAL, policy_of
+from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
+from dwd.cluster.survival.core.goal_check import require_achievable
+from dwd.cluster.survival.core.goals import BucketGoal
+from dwd.features.audit.retention.settings import RETENTION_YEARS
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.workers.version import VERSION_MAX
+from dwd.regions.replication.schedule import BANDWIDTH
+
+Check = Callable[[AdminContext, Values], None]
+"""Raises a DwError. It is given the values as they would be, in the scope for which one is being set."""
+
+
+def _can_be_stored(setting: AnySetting, context: AdminContext, values: Values) -> None:
+    place = values[setting]
+    if place in {None, AUTO}:
+        return
+    if not is_remote_tier(place):
+        validate(Policy(profile=place, goal=values[GOAL]), profiles.domains(context), values[TIER])
+    elif not values.stored.setting(place):
+        raise InvalidArgument(
+            "settings.no_such_depot",
+            f"{setting.name} would name a depot that this cluster does not have, or has no more",
+            hint="`dwctl storage-class set CLASS --remote REMOTE/BUCKET` makes one",
+        )
+
+
+def _can_be_kept(context: AdminContext, values: Values) -> None:
+    """A goal of the cluster is checked for new buckets, and for all that have none of their own."""
+    goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
+    if goal is Goal.NONE:
+        return
+    context.survival.assessor.require_version("a survival goal")
+    if bucket:
+        policies = {policy_of(row, values.stored): bucket for row in (meta.view.bucket(bucket),) if row}
+    else:
+        rows = (row for row in meta.view.buckets() if GOAL.of(values.stored, bucket=row.name) is goal)
+        policies = {Policy(profile=values[DEFAULT_PROFILE], goal=goal): ""}
+        policies |= {policy_of(row, values.stored): row.name for row in rows}
+    shards = meta.holders(bucket) if bucket else meta.shards()
+    aims = [BucketGoal(bucket=name, policy=policy, shards=shards) for policy, name in policies.items()]
+    require_achievable(aims, meta.view.topology(), context.topology.devices().values(), context.topology.layout())
+
+
+def _has_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
+    node, topology = values.scope.node, context.meta.view.topology()
+    if node is not None and not any(row.node == node for row in topology.devices):
+        raise without_effect(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
+
+
+def _is_sent_to(context: AdminContext, values: Values) -> None:
+    federation = context.meta.view.federation()
+    if federation is None:
+        raise without_effect(BANDWIDTH, "this cluster knows no other region", hint="see `dwctl region --help`")
+    if values.scope.region == federation.own.number:
+        raise without_effect(BANDWIDTH, "a region sends nothing to itself", hint="name the region that receives")
+
+
+def _is_not_past(context: AdminContext, values: Values) -> None:
+    limit, active = values[VERSION_MAX], context.meta.version(CONTROL_GROUP)
+    if limit is not None and limit < active:
+        raise without_effect(
+            VERSION_MAX, f"version {active} is active, and a setting does not lower it", hint=f"give {active} or more"
+        )
+
+
+def _is_not_shorter(context: AdminContext, values: Values) -> None:
+    if values[RETENTION_YEARS] < (years := context.custody.vault.years()):
+        raise SafetyRefused(
+            "settings.retention_shortened",
+            f"the audit trail is kept for {years} years, and that cannot be shortened",
+            hint=f"give {years} or more",
+        )
+
+
+CHECKED_WHEN_UNSET = frozenset({GOAL.name, RETENTION_YEARS.name})
+"""A bucket that loses its own goal gets one that was never checked for it. The default retention may be shorter."""
+CHECKS: Mapping[AnySetting, Check] = {
+    **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
+    BANDWIDTH: _is_sent_to,
+    DEFAULT_PROFILE: partial(_can_be_stored, DEFAULT_PROFILE),
+    GOAL: _can_be_kept,
+    PACE: partial(_has_devices, PACE),
+    PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
+    RETENTION_YEARS: _is_not_shorter,
+    VERSION_MAX: _is_not_past,
+}

@@ -1,0 +1,95 @@
+"""Resolves and formats the names of settings and scopes."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from difflib import get_close_matches
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.settings.declaration import TIER, AnySetting
+from dwd.base.settings.keys import Level, Scope, split_key
+from dwd.blocks.placement.settings import DEFAULT_PROFILE
+from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+
+NAME_CHARACTERS_SHOWN = 64
+_IN_THE_BUCKET = {
+    TIER: "set-profile",
+    DEFAULT_PROFILE: "set-profile",
+    DEFAULT_COMPRESSION: "set",
+    DEFAULT_ENCRYPTION: "set",
+}
+"""Settings that a bucket stores in its own row because objects and shards depend on them, with their dwctl verbs."""
+
+
+def setting_named(context: AdminContext, name: str) -> AnySetting:
+    """Raises NotFound settings.unknown, with the nearest name as its hint."""
+    if name in CATALOGUE:
+        return CATALOGUE[name]
+    name = name[:NAME_CHARACTERS_SHOWN]
+    if any(name == f"{row.section}.{row.key}" for row in context.settings()):
+        hint = "it stands in each node's dwd.toml, which is read at the start; `dwctl config show` shows it"
+    elif near := _nearest(name):
+        hint = f"did you mean {near}? `dwctl settings list` shows all"
+    else:
+        hint = "`dwctl settings list` shows those there are"
+    raise NotFound("settings.unknown", f"the cluster has no setting {name!r}", hint=hint)
+
+
+def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", region: str = "") -> Scope:
+    """Raises NotFound; InvalidArgument where more than one is named."""
+    view = context.meta.view
+    if sum(map(bool, (node, bucket, region))) > 1:
+        raise InvalidArgument("settings.scopes", "a value is for one node, bucket or region", hint="name only one")
+    if bucket and view.bucket(bucket) is None:
+        raise NotFound("objects.no_such_bucket", f"no bucket {bucket[:63]!r}", hint="`dwctl bucket list` shows them")
+    if not region:
+        return Scope(node=node_named(view.topology(), node).node if node else None, bucket=bucket)
+    federation = view.federation()
+    if federation is None:
+        raise NotFound("geo.no_such_region", "this cluster knows no regions", hint="see `dwctl region --help`")
+    return Scope(region=federation.charter.named(region).number)
+
+
+def require_scope(setting: AnySetting, scope: Scope) -> None:
+    """Raises InvalidArgument settings.scope where the setting has no values for that kind of scope."""
+    level = scope.level
+    if level in {Level.CLUSTER, setting.per}:
+        return
+    hint = f"leave out --{level}" + (f", or give --{setting.per}" if setting.per else "")
+    if level is Level.BUCKET and setting in _IN_THE_BUCKET:
+        hint = f"`dwctl bucket show` tells a bucket's own, and `dwctl bucket {_IN_THE_BUCKET[setting]}` changes it"
+    raise InvalidArgument("settings.scope", f"{setting.name} cannot be set for one {level}", hint=hint)
+
+
+def scope_words(context: AdminContext, scope: Scope) -> str:
+    """Returns "node n3", "bucket photos" or "region eu"; for the cluster, nothing."""
+    view = context.meta.view
+    if scope.node is not None:
+        return f"node {node_name(view.topology(), scope.node)}"
+    if scope.region is not None:
+        with suppress(NotFound):
+            if federation := view.federation():
+                return f"region {federation.charter.numbered(scope.region).name}"
+        return f"region {scope.region}"
+    return f"bucket {scope.bucket}" if scope.bucket else ""
+
+
+def key_words(context: AdminContext, key: str) -> str:
+    """Returns "heal.pace" or "heal.pace of node n3"."""
+    name, scope = split_key(key)
+    return f"{name} of {whose}" if (whose := scope_words(context, scope)) else name
+
+
+def text_words(key: str, text: str) -> str:
+    """Formats a stored value for display. The setting may be unknown to this daemon."""
+    setting = CATALOGUE.get(split_key(key)[0])
+    return setting.shown(text) if setting else text
+
+
+def _nearest(name: str) -> str:
+    """Looks at whole names and at their last parts, so that "tier" finds blocks.tier."""
+    words = {word: full for full in CATALOGUE for word in (full.lower(), full.rpartition(".")[2].lower())}
+    return next((words[word] for word in get_close_matches(name.lower(), words, n=1)), "")

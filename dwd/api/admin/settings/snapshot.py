@@ -1,0 +1,61 @@
+"""The settings at one version, with the history that led there."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from itertools import groupby
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.settings.declaration import AnySetting
+from dwd.base.settings.keys import Scope
+from dwd.base.settings.proposal import Texts
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.rows import SettingRow
+from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingChangeRow
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """`rows` are by key, and `changes` the newest first."""
+
+    version: int
+    rows: Mapping[str, SettingRow]
+    changes: tuple[SettingChangeRow, ...]
+
+    @property
+    def oldest(self) -> int:
+        """The earliest version that the history leads back to."""
+        return self.changes[-1].version - 1 if self.changes else self.version
+
+    def texts(self) -> dict[str, str]:
+        return {key: row.value for key, row in self.rows.items()}
+
+    def after(self, version: int) -> tuple[SettingChangeRow, ...]:
+        """Returns the changes made since a version."""
+        return tuple(row for row in self.changes if row.version > version)
+
+    def versions(self) -> Iterator[tuple[SettingChangeRow, ...]]:
+        """Yields the changes of one version after another, the newest first."""
+        return (tuple(rows) for _, rows in groupby(self.changes, key=lambda row: row.version))
+
+    def last_moved(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
+        """Returns the change since which the value holds as it does. That may be one of the tier, or an unset."""
+        texts = self.texts()
+        present = setting.resolve(Texts(texts), scope)
+        for rows in self.versions():
+            texts.update((row.key, row.before) for row in rows)
+            if setting.resolve(Texts(texts), scope) != present:
+                return rows[0]
+        return None
+
+
+async def read_snapshot(context: AdminContext) -> Snapshot:
+    """Returns every change that was acknowledged before the call; this node's copy of control then has them too.
+
+    The version is read first. So the rows may be newer than it, never older, and a change that expects it is safe.
+    """
+    history = await context.meta.read(GetSettingsHistory(), deadline=context.deadline())
+    topology = await context.meta.read(GetTopology(), deadline=context.deadline())
+    await context.meta.refresh_view(deadline=context.deadline())
+    return Snapshot(version=history.version, rows={row.name: row for row in topology.settings}, changes=history.changes)

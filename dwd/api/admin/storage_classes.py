@@ -1,0 +1,138 @@
+"""Storage classes as operators see them: what each means here, and a profile of its own for one."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.api.admin import profiles
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.settings.changes import change, parse_edit
+from dwd.api.admin.version_wait import await_version
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.policy import Policy
+from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.classes import STANDARD, STORAGE_CLASSES, check_class
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_tier
+from dwd.blocks.placement.policies import class_policy, class_remote_tier
+from dwd.blocks.placement.settings import CLASS_PLACES
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.shard.archive_commands import GetSchemeUse
+from dwd.meta.core.shard.classes import DEPOTS_VERSION
+
+ON_THEIR_WAY_SECONDS = 120
+"""Longer than a block takes that was begun before a class got another place."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClassView:
+    """A class, and what it means in a bucket as new ones are. `profile`: what an operator gave it; empty: nothing.
+    `depot`: where its blocks are kept; until they are there, and where there is none, `choice` says how.
+    """
+
+    name: str
+    profile: str
+    depot: str
+    choice: Choice
+
+
+def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
+    """All of them. Raises Unavailable while there is no layout."""
+    topology, domains = context.meta.view.topology(), profiles.domains(context)
+    bucket = Policy(profile=profiles.default_profile(context))
+    return tuple(
+        ClassView(
+            name=name,
+            profile=""
+            if name == STANDARD or class_remote_tier(name, topology)
+            else CLASS_PLACES[name].of(topology) or "",
+            depot=topology.setting(class_remote_tier(name, topology)),
+            choice=choose(class_policy(name, bucket, topology), domains, profiles.tier(context)),
+        )
+        for name in STORAGE_CLASSES
+    )
+
+
+async def set_storage_class(context: AdminContext, name: str, profile: str, *, by: str) -> None:
+    """From now on; empty: what the class means by itself. Raises InvalidArgument."""
+    _check_own(name)
+    await change(context, [parse_edit(CLASS_PLACES[name], profile or None)], by=by)
+
+
+async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
+    """Keep the blocks of the class there from now on. Raises InvalidArgument, NotFound (the remote), Conflict while
+    some node could not read them there, and what stands in the way of storing, reading and deleting there.
+    """
+    _check_own(name)
+    depot = parse_remote_tier(text)
+    await await_version(context, DEPOTS_VERSION)
+    if context.meta.version(CONTROL_GROUP) < DEPOTS_VERSION:
+        raise Conflict(
+            "meta.version_needed",
+            "some node runs a daemon that could not read blocks on remotes",
+            hint="`dwctl node list` shows the versions; set the class once all nodes are upgraded",
+        )
+    await context.depots.check(depot, deadline=context.deadline())
+    await _set(context, depot.scheme, str(depot))
+    await change(context, [parse_edit(CLASS_PLACES[name], depot.scheme)], by=by)
+
+
+async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
+    """The depots on the remote, none of which has blocks. Raises Conflict meta.remote_in_use, and Busy where a class
+    ceased to use one so lately that blocks may still be on their way.
+    """
+    topology = await _settings(context)
+    depots = {
+        row.name: row
+        for row in topology.settings
+        if is_remote_tier(row.name) and parse_remote_tier(row.value).remote == remote
+    }
+    for scheme, row in depots.items():
+        used_by = [name for name in STORAGE_CLASSES if class_remote_tier(name, topology) == scheme]
+        if used_by:
+            raise Conflict(
+                "meta.remote_in_use",
+                f"blocks of storage class {used_by[0]} are kept at {row.value}",
+                hint=f"give the class another place first: `dwctl storage-class set {used_by[0]} default`",
+            )
+        use = [
+            await context.meta.read_group(group, GetSchemeUse(scheme=scheme), deadline=context.deadline())
+            for group in context.meta.shards()
+        ]
+        held, given_up = sum(one.blocks for one in use), sum(one.given_up for one in use)
+        if held or given_up:
+            raise Conflict(
+                "meta.remote_in_use",
+                f"{row.value} has {held:,} blocks of objects, and {given_up:,} that are still to be deleted",
+                hint="`dwctl bucket set-profile BUCKET PROFILE` brings a bucket's blocks back; deletion takes a minute",
+            )
+        if context.clock.unix_ms() - stamp_ms(row.changed) < ON_THEIR_WAY_SECONDS * 1_000:
+            raise Busy(
+                "meta.remote_in_use", f"blocks may still be on their way to {row.value}", hint="wait two minutes"
+            )
+    return tuple(depots)
+
+
+async def forget_tiers(context: AdminContext, depots: tuple[str, ...]) -> None:
+    """Forgets the tiers of a remote that was removed."""
+    for scheme in depots:
+        await _set(context, scheme, "")
+
+
+def _check_own(name: str) -> None:
+    if check_class(name) == STANDARD:
+        raise InvalidArgument(
+            "storage_class.standard",
+            "objects of the standard class are stored as their bucket says",
+            hint="see `dwctl bucket set-profile` and `dwctl profile`",
+        )
+
+
+async def _settings(context: AdminContext) -> Topology:
+    """As control has them; from here on this node's copy does too."""
+    return await context.meta.read(GetTopology(), deadline=context.deadline())
+
+
+async def _set(context: AdminContext, name: str, value: str) -> None:
+    await context.meta.control(SetSetting(name=name, value=value), deadline=context.deadline())

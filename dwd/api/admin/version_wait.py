@@ -1,0 +1,32 @@
+"""Waits for the control group to activate a version. That takes seconds once every node supports the version."""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.core.command_versions import SINCE
+from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.versions import AUTOMATIC, OLDEST
+from dwd.meta.workers.version import allowed_version
+
+VERSION_SECONDS = 10.0
+VERSION_LOOK_SECONDS = 0.1
+
+
+async def propose(context: AdminContext, command: ControlCommand, *, deadline: float) -> Receipt:
+    """Waits for the version that the command needs if all nodes support it, then proposes. Raises the command's
+    errors, and Conflict meta.version_needed if a node runs an older daemon.
+    """
+    await await_version(context, SINCE.get(type(command), OLDEST))
+    return await context.meta.control(command, deadline=deadline)
+
+
+async def await_version(context: AdminContext, needed: int) -> None:
+    """Waits until the control group is at version `needed`, if that version will be activated automatically."""
+    known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
+    patience = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
+    while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < patience:  # noqa: ASYNC110
+        await asyncio.sleep(VERSION_LOOK_SECONDS)

@@ -1,0 +1,90 @@
+"""Explains a block: which fragments are unavailable, and what their repair waits for."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.api.admin.why.explanation import Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base import subjects
+from dwd.base.units import format_duration
+from dwd.blocks.healing.core.needs import BlockNeeds, Cause
+
+SERVING = frozenset({"active", "draining", "full", "read_only"})
+"""States of devices whose fragments can be read."""
+_REPAIRS = {
+    Cause.MISSING: "repair, which rebuilds a fragment that is missing",
+    Cause.DEAD: "repair, which rebuilds what a dead device held",
+    Cause.LOAN: "repair, which brings a fragment back from the device that stood in",
+    Cause.WEAKER: "repair, which stores it anew: too few devices were up when it was written",
+    Cause.MOVE: "rebalancing, which moves a fragment to where the newest layout wants it",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockSnapshot:
+    """A block as its row describes it. `devices` hold its fragments. `verdict` is None if no device has any, as in a
+    remote tier, or if this node does not know the block's layout yet.
+    """
+
+    id: str
+    place: str
+    shard: int
+    profile: str
+    devices: tuple[str, ...] = ()
+    verdict: BlockNeeds | None = None
+    fragments_needed: int = 0
+
+    def is_readable(self, seen: ClusterSnapshot) -> bool:
+        serving = {device.id for device in seen.devices if device.state in SERVING}
+        return sum(device in serving for device in self.devices) >= self.fragments_needed
+
+
+def explain(seen: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
+    return Explanation(
+        id=block.id,
+        what="block",
+        standing=f"of {block.place} in shard {block.shard}, {block.profile}; {status_of(seen, block)}",
+        reasons=tuple(reasons(seen, block)),
+        subjects=(subjects.group(block.shard), *away(seen, block)),
+    )
+
+
+def status_of(seen: ClusterSnapshot, block: BlockSnapshot) -> str:
+    verdict = block.verdict
+    if verdict is None:
+        return "its fragments are not judged here"
+    if not block.is_readable(seen):
+        return "not readable now"
+    if verdict.degraded or away(seen, block):
+        return "readable, with less redundancy than it should have"
+    return "whole"
+
+
+def away(seen: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
+    """Returns the subjects of the nodes whose devices keep a fragment away."""
+    found = (device for device in seen.devices if device.id in block.devices and device.state not in SERVING)
+    return tuple(dict.fromkeys(subjects.node(device.node_name) for device in found))
+
+
+def reasons(seen: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
+    """Yields what the block waits for."""
+    about = "the block"
+    for device in seen.devices:
+        if device.id in block.devices and device.state not in SERVING:
+            what = f"device {device.id[:8]} of {device.node_name}, which is {device.state.replace('_', ' ')}"
+            yield Reason(about=about, waits_for=what, next=f"dwctl why {device.id[:8]}")
+    verdict = block.verdict
+    parked = next((parked for parked in seen.parked if parked.block == block.id), None)
+    if parked is not None:
+        again = format_duration(parked.again_seconds)
+        what = f"its repair, which was tried {parked.tries} times and is tried again in {again}: {parked.reason}"
+        yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
+    elif verdict is None or not block.is_readable(seen):
+        return
+    elif verdict.cause is not None:
+        yield Reason(about=about, waits_for=_REPAIRS[verdict.cause], next="dwctl heal status")
+    elif verdict.stranded or (verdict.degraded and not away(seen, block)):
+        what = "a device that takes a fragment and holds no other of the block"
+        yield Reason(about=about, waits_for=what, next="add a device or a node, or start those that are down")

@@ -1,0 +1,155 @@
+"""Finds the thing that a name stands for, has it explained, and adds its latest events.
+
+The nodes are asked first, all at once: what is told goes by what they answer now, not by what control noted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.events.reader import read_history
+from dwd.api.admin.why import bucket, cluster, device, goal, group, job, lookup, node, shard
+from dwd.api.admin.why.explanation import Explanation
+from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
+from dwd.base.short_ids import SHORT_CHARS_MIN
+from dwd.features.alerting import why
+from dwd.features.upgrade import why as upgrade
+from dwd.meta.core.control.events.commands import EventRow, ListEvents
+from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.net.middleware import current
+from dwd.net.middleware.request import Effect
+
+JOB_SECONDS = 4.0
+EVENTS_MAX = 5
+SUBJECTS_MAX = 8
+CONTROL = "control"
+"""How tables call CONTROL_GROUP."""
+_NUMBER = re.compile(r"[0-9]{1,19}")
+_BLOCK = re.compile(r"[0-9a-f]{32}")
+
+Finder = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | None]]
+
+
+async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitable[ClusterSnapshot]]) -> Explanation:
+    """`look` asks the nodes. Raises NotFound; InvalidArgument for a short id that several things have."""
+    seen = await look()
+    if wanted == "cluster":
+        whole = await _with_shards_and_goals(
+            context, cluster.explain(seen), context.meta.shards(), context.meta.view.buckets()
+        )
+        return replace(
+            whole, reasons=(*whole.reasons, *upgrade.reasons(context)), events=await _latest(context, seen, ())
+        )
+    kind, _, name = wanted.partition("/")
+    named = name and kind in _FINDERS
+    readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in _FINDERS]
+    for kind, name in readings:
+        found = await _FINDERS[kind](context, seen, name)
+        if found is not None:
+            pages = await asyncio.gather(*(_latest(context, seen, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
+            events = sorted({event for page in pages for event in page}, key=lambda event: event.event)
+            return replace(found, events=tuple(events[-EVENTS_MAX:]))
+    for kind, name in readings:
+        if kind in _REMEMBERED and (last := await _latest(context, seen, (f"{_REMEMBERED[kind]}/{name}",))):
+            return Explanation(id=name, what=kind, standing="it does not exist any more", events=last)
+    raise NotFound(
+        "why.not_found",
+        f"nothing is called {wanted[:63]!r}",
+        hint="jobs look like j142, alerts like a17, groups and shards are numbers (`dwctl raft status`) or control; "
+        "nodes and devices have names and ids (`dwctl node list`, `dwctl device list`), blocks ids "
+        "(`dwctl heal status`), buckets names, objects are BUCKET/KEY; or cluster, or upgrade",
+    )
+
+
+async def _latest(context: AdminContext, seen: ClusterSnapshot, about: tuple[str, ...]) -> tuple[EventRow, ...]:
+    query = ListEvents(about=about, latest=True, limit=EVENTS_MAX)
+    page, _ = await read_history(context, query, led=seen.is_led(CONTROL_GROUP))
+    return page.events
+
+
+async def _with_shards_and_goals(
+    context: AdminContext, found: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
+) -> Explanation:
+    of_shards, of_goals = await asyncio.gather(
+        shard.overview(context, frozenset(shards)), goal.reasons(context, buckets)
+    )
+    return replace(found, reasons=(*found.reasons, *of_shards, *of_goals))
+
+
+async def _job(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    try:
+        row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
+    except (InvalidArgument, NotFound):
+        return None
+    return job.explain(context, seen, name, row)
+
+
+async def _node(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    found = next((one for one in seen.nodes if name in {one.name, one.id}), None)
+    return None if found is None else node.explain(seen, found, job.about(context, {found.name, found.id}))
+
+
+async def _group(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    is_control = name == CONTROL and context.meta.view.bucket(name) is None
+    found = seen.group(CONTROL_GROUP) if is_control else seen.group(int(name)) if _NUMBER.fullmatch(name) else None
+    if found is None:
+        return None
+    if group_kind(found.group) == "shard":
+        return await shard.explain(context, seen, found)
+    names = {str(found.group), group_kind(found.group)}
+    return group.explain(seen, found, job.about(context, names, arguments={"group"}))
+
+
+async def _device(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    found = [one for one in seen.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
+    if len(found) > 1:
+        listed = ", ".join(one.id for one in found)
+        raise InvalidArgument("why.ambiguous", f"several devices begin with {name}: {listed}", hint="say more of it")
+    if not found:
+        return None
+    beginnings = {found[0].id[:end] for end in range(SHORT_CHARS_MIN, len(found[0].id) + 1)}
+    return device.explain(seen, found[0], job.about(context, beginnings, arguments={"device"}))
+
+
+async def _bucket(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    row = context.meta.view.bucket(name)
+    if row is None:
+        return None
+    deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
+    found = bucket.explain(seen, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    return await _with_shards_and_goals(context, found, shards, (row,))
+
+
+async def _block(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    return await lookup.explain_block(context, seen, name) if _BLOCK.fullmatch(name) else None
+
+
+async def _object(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+    holder, _, key = name.removeprefix("s3://").partition("/")
+    if not key or context.meta.view.bucket(holder) is None:
+        return None
+    async with current.part(Effect.READ, holder, key):  # it tells that the object exists, and its size
+        return await lookup.explain_object(context, seen, holder, key)
+
+
+_FINDERS: Mapping[str, Finder] = {
+    "job": _job,
+    "node": _node,
+    "shard": _group,
+    "group": _group,
+    "device": _device,
+    "bucket": _bucket,
+    "upgrade": upgrade.explain,
+    "block": _block,
+    "object": _object,
+    "alert": why.explain,
+}
+"""The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
+_REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
+"""Kinds of things that the history remembers once they are gone, and how their subjects begin."""

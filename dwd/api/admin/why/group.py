@@ -1,0 +1,54 @@
+"""Raft groups: whether they have a leader that answers, and what is wrong with their members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
+from dwd.base import subjects
+from dwd.base.ids import group_kind
+
+FINE = frozenset({"leader", "replicate", "unknown"})
+BEHIND = frozenset({"probe", "snapshot"})
+
+
+def explain(seen: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
+    led = f"led by {group.leader}" if group.leader else "without a leader"
+    return Explanation(
+        id=str(group.group),
+        what="shard" if group_kind(group.group) == "shard" else "group",
+        standing=led,
+        reasons=(*reasons(seen, group), *jobs),
+        subjects=(subjects.group(group.group),),
+    )
+
+
+def reasons_of(seen: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
+    """Returns what a group waits for, also where no node that answered has a replica of it."""
+    return tuple(reasons(seen, seen.group(number) or GroupSnapshot(group=number, leader="")))
+
+
+def reasons(seen: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
+    """What it waits for."""
+    silent = [name for name, _ in group.members if not seen.is_up(name)]
+    if not group.leader:
+        who = f" while {', '.join(silent)} {'does' if len(silent) == 1 else 'do'} not answer" if silent else ""
+        after = f"start the nodes that do not answer; {RECOVER}" if silent else "dwctl raft status"
+        yield Reason(about=group.name, waits_for=f"a leader{who}", next=after)
+    elif not seen.is_up(group.leader):
+        yield Reason(about=group.name, waits_for=f"its leader {group.leader}, which does not answer, or another one")
+    for name, state in group.members:
+        about = f"{group.name}, replica on {name},"
+        if not seen.is_up(name):
+            if group.leader and name != group.leader:
+                what = "its node, which does not answer"
+                yield Reason(about=about, waits_for=what, next=f"dwctl why {name}")
+        elif state == "quarantined":
+            yield Reason(about=about, waits_for=f"the leader's state: it is quarantined ({group.quarantined})")
+        elif state in BEHIND:
+            yield Reason(about=about, waits_for="what it lacks of the log or the state; it is on its way")
+        elif state not in FINE:
+            yield Reason(about=f"{about} {state},", waits_for="a new one, made by the leader")
+    if group.alarm:
+        yield Reason(about=group.name, waits_for=f"an operator: {group.alarm}", next="dwctl raft status")

@@ -1,0 +1,80 @@
+"""Jobs: who runs one, what its step waits for, and which jobs concern another thing."""
+
+from __future__ import annotations
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base import subjects
+from dwd.base.ids import CONTROL_GROUP, hex_id, job_name, stamp_ms
+from dwd.base.units import format_duration
+from dwd.meta.core.control.job_rows import JobRow, JobState
+
+
+def explain(context: AdminContext, seen: ClusterSnapshot, wanted: str, row: JobRow) -> Explanation:
+    return Explanation(
+        id=wanted,
+        what="job",
+        standing=_standing(context, row),
+        reasons=tuple(_reasons(context, seen, row)),
+        subjects=(subjects.job(row.job),),
+    )
+
+
+def about(context: AdminContext, names: set[str], *, arguments: set[str] | None = None) -> tuple[Reason, ...]:
+    """Returns the live jobs that name the thing in one of these `arguments`, or in any."""
+    return tuple(
+        reason_of(row)
+        for row in context.jobs.live()
+        if any(one.value in names and (arguments is None or one.name in arguments) for one in row.arguments)
+    )
+
+
+def reason_of(row: JobRow) -> Reason:
+    """Says what a live job waits for, as a reason of the thing that it concerns."""
+    name = job_name(row.job)
+    what = "an operator, who paused it" if row.state is JobState.PAUSED else row.blocker or f"step {row.step_name}"
+    return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
+
+
+def _standing(context: AdminContext, row: JobRow) -> str:
+    text = f"{row.kind} is {row.state.name.lower()}"
+    if row.over:
+        return f"{text}: {row.error}" if row.error else text
+    text += f" at step {row.step_name}"
+    if row.total:
+        text += f", {row.done:,} of {row.total:,} {row.plan.unit}".rstrip()
+    if row.runner:
+        text += f", run by {_name(context, row.runner)}"
+    silent = max(0.0, (_now_ms(context) - stamp_ms(row.updated)) / 1000)
+    return f"{text}; last report {format_duration(silent)} ago"
+
+
+def _reasons(context: AdminContext, seen: ClusterSnapshot, row: JobRow) -> list[Reason]:
+    id_ = job_name(row.job)
+    if row.over:
+        return []
+    if not seen.is_led(CONTROL_GROUP):
+        return [
+            Reason(about=id_, waits_for="control to have a leader that answers: no job moves without", next=RECOVER)
+        ]
+    if row.state is JobState.PAUSED:
+        return [Reason(about=id_, waits_for="an operator, who paused it", next=f"dwctl job resume {id_}")]
+    if not row.runner:
+        return [Reason(about=id_, waits_for="a node to take it, which takes a few seconds")]
+    runner = _name(context, row.runner)
+    if row.lease_until < _now_ms(context) or not seen.is_up(runner):
+        went = f"{runner}, which runs it, went silent"
+        return [Reason(about=went, waits_for="another node to take it, which takes a few seconds")]
+    return [Reason(about=f"step {row.step_name}", waits_for=row.blocker)] if row.blocker else []
+
+
+def _now_ms(context: AdminContext) -> int:
+    """Returns the time as the other nodes have it, where this node's clock is known to be wrong."""
+    own = context.host.clock()
+    return context.clock.unix_ms() - (round((own.offset_seconds or 0.0) * 1000) if own.off else 0)
+
+
+def _name(context: AdminContext, node: int) -> str:
+    row = next((n for n in context.meta.view.topology().nodes if n.node == node), None)
+    return row.name if row is not None else hex_id(node)

@@ -1,0 +1,97 @@
+"""Looks up an object or a block in its shard, and says what it waits for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.why import block, group
+from dwd.api.admin.why.explanation import Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base import subjects
+from dwd.base.blocks import lies_in_depot
+from dwd.base.errors import DwError, NotFound
+from dwd.base.ids import BlockId, GroupId, hex_id
+from dwd.base.units import counted, format_bytes
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.reader import locations
+from dwd.meta.core.shard.queries import FindBlocks, GetObject
+from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.objects.context import require_object
+
+SHARD_SECONDS = 4.0
+ASKED_AT_ONCE = 16
+BLOCKS_MAX = 256
+"""The number of an object's blocks that are checked. They cover at least its first gigabyte."""
+REASONS_MAX = 12
+
+
+async def explain_object(context: AdminContext, seen: ClusterSnapshot, bucket: str, key: str) -> Explanation:
+    """Raises NotFound, and any error from a shard that has a leader."""
+    shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
+    about = (subjects.bucket(bucket), subjects.group(shard))
+    if not seen.is_led(shard):
+        standing = f"not served, because shard {shard} has no leader that answers"
+        waiting = group.reasons_of(seen, shard)
+        return Explanation(id=name, what="object", standing=standing, reasons=waiting, subjects=about)
+    query = GetObject(bucket=bucket, key=key, limit=BLOCKS_MAX)
+    answer = await context.meta.read(query, deadline=context.deadline(SHARD_SECONDS))
+    row = require_object(answer, bucket, key)
+    owned = {placed.owned.stored.block: placed.owned for placed in answer.blocks}
+    blocks = [_judged(context, shard, one) for one in owned.values()]
+    states = Counter(block.status_of(seen, one) for one in blocks)
+    told = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
+    told = (told + ("; later blocks were not looked at" if answer.more else "")) or "its bytes lie in the shard itself"
+    found = Counter(reason for one in blocks for reason in block.reasons(seen, one))
+    return Explanation(
+        id=name,
+        what="object",
+        standing=f"{format_bytes(row.size)} in shard {shard}; {told}",
+        reasons=tuple(_shared_by(reason, count) for reason, count in found.most_common(REASONS_MAX)),
+        subjects=tuple(dict.fromkeys((*about, *(node for one in blocks for node in block.away(seen, one))))),
+    )
+
+
+def _shared_by(reason: Reason, blocks: int) -> Reason:
+    return replace(reason, about="one of its blocks" if blocks == 1 else f"each of {blocks} of its blocks")
+
+
+async def explain_block(context: AdminContext, seen: ClusterSnapshot, wanted: str) -> Explanation:
+    """Queries the shards, because a block id does not identify its shard. Raises NotFound."""
+    query, deadline = FindBlocks(blocks=(BlockId(bytes.fromhex(wanted)),)), context.deadline(SHARD_SECONDS)
+    shards = iter(context.meta.shards())
+    found: list[block.BlockSnapshot] = []
+    silent: list[GroupId] = []
+
+    async def ask() -> None:
+        for shard in shards:
+            if found:
+                return
+            try:
+                answer = await context.meta.read_nearby(shard, query, deadline=deadline)
+                found.extend(_judged(context, shard, owned) for owned in answer.blocks)
+            except DwError:
+                silent.append(shard)
+
+    await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
+    if found:
+        return block.explain(seen, found[0])
+    if not silent:
+        raise NotFound("why.not_found", f"no shard has block {wanted}", hint="it was deleted, or never stored")
+    waiting = tuple(reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.reasons_of(seen, shard))
+    standing = f"not found, but {counted(len(silent), 'shard')} did not answer"
+    return Explanation(id=wanted, what="block", standing=standing, reasons=waiting)
+
+
+def _judged(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> block.BlockSnapshot:
+    row = owned.stored
+    found = block.BlockSnapshot(
+        id=row.block.hex(), place=f"{owned.bucket}/{owned.key}", shard=shard, profile=row.profile
+    )
+    verdict = None if lies_in_depot(row.profile) else context.healing.walker.verdict(row)
+    if verdict is None:
+        return found
+    devices = tuple(map(hex_id, locations(context.topology, row).values()))
+    return replace(found, devices=devices, verdict=verdict, fragments_needed=parse_scheme(row.profile).data)

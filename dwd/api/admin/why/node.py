@@ -1,0 +1,103 @@
+"""Nodes: whether they answer, can write, and are allowed to lead."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.api.admin.why import device
+from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot, NodeSnapshot
+from dwd.base import subjects
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.units import format_duration, format_time
+
+GONE = frozenset({"retired", "lost"})
+
+
+def explain(seen: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
+    words = [node.state, *(["full"] if node.full else []), *([node.standing] if node.standing != "active" else [])]
+    words += [*(["in maintenance"] if node.maintenance_until_unix_ms else []), *(["failed over"] * node.failed_over)]
+    reasons = [*_of_daemon(seen, node), *_of_disk_and_clock(node), *_of_groups(seen, node), *_of_devices(seen, node)]
+    reasons += _of_operators(node)
+    if node.standing == "drained":
+        after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
+        reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
+    standing = ", ".join(words)
+    about = (subjects.node(node.name),)
+    return Explanation(id=node.name, what="node", standing=standing, reasons=(*reasons, *jobs), subjects=about)
+
+
+def _of_daemon(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    if node.state == "up":
+        return
+    heard = "" if node.silent_seconds is None else f"; it was heard last {format_duration(node.silent_seconds)} ago"
+    look = f"see whether dwd runs there, and whether {node.address} reaches it"
+    gone = f"if it is gone for good: dwctl node remove {node.name}" if seen.is_led(CONTROL_GROUP) else RECOVER
+    is_expected = node.failed_over or node.maintenance_until_unix_ms
+    yield Reason(
+        about=f"node {node.name}",
+        waits_for=f"its daemon, which does not answer at {node.address}{heard}",
+        next=f"start it again once the work on it is done; {gone}" if is_expected else f"{look}; {gone}",
+    )
+    if node.autopilot:
+        what = f"its turn to remove {node.name}: {node.autopilot}"
+        yield Reason(about="autopilot", waits_for=what, next="dwctl topology autopilot")
+
+
+def _of_operators(node: NodeSnapshot) -> Iterator[Reason]:
+    about = f"node {node.name}"
+    if node.maintenance_until_unix_ms:
+        what = f"the end of its maintenance at {format_time(node.maintenance_until_unix_ms)}"
+        what += f" ({node.maintenance_reason})" if node.maintenance_reason else ""
+        after = f"to end it now: dwctl node maintenance off {node.name}"
+        yield Reason(about=about, waits_for=f"{what}; until then nothing is rebuilt for it", next=after)
+    if node.failed_over:
+        what = "an operator to take it back; until then it leads nothing and serves no clients"
+        yield Reason(about=about, waits_for=what, next=f"dwctl failover node {node.name} --return")
+    for name in node.unapplied:
+        what = f"{node.name} to put it into effect: {node.unapplied_why}"
+        yield Reason(about=f"setting {name}", waits_for=what, next=f"dwctl settings explain {name}")
+
+
+def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
+    if node.full:
+        yield Reason(
+            about=f"node {node.name}",
+            waits_for=f"space on its data disk, full for {format_duration(node.full_seconds)} ({node.full})",
+            next="make room on the file system of its data_dir; until then it applies nothing and refuses callers",
+        )
+    if node.clock_off:
+        way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
+        yield Reason(
+            about=f"node {node.name}",
+            waits_for=f"its clock, {abs(node.clock_offset_seconds):.1f} s {way} that of the others",
+            next="set its clock, by NTP say; until then it leads no group",
+        )
+    if node.disk_slow:
+        yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it gives away what it leads")
+
+
+def _of_groups(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    for group in seen.groups:
+        for member, state in group.members:
+            if member == node.name and state == "quarantined":
+                yield Reason(
+                    about=f"its replica of {group.name}",
+                    waits_for=f"the leader's state: it is quarantined ({group.quarantined})",
+                )
+            if member == node.name and state in {"missing", "failed"}:
+                yield Reason(about=f"its replica of {group.name}, {state},", waits_for="a new one, made by the leader")
+
+
+def _of_devices(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    own = [found for found in seen.devices if found.node == node.id]
+    if node.state == "up":
+        for found in own:
+            yield from device.reasons(seen, found)
+    if all(found.state in GONE for found in own):
+        why = f"its only ones are {', '.join(sorted({found.state for found in own}))}" if own else "it has none"
+        yield Reason(
+            about=f"node {node.name}",
+            waits_for=f"a device: {why}, so it stores nothing",
+            next="name a new directory under [[device]] in its settings and start it anew",
+        )

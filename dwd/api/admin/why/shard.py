@@ -1,0 +1,84 @@
+"""Shards, beyond their groups: which keys they hold, which job changes them, and why a hot one is not split."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.why import group, job
+from dwd.api.admin.why.explanation import Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.cluster.sharding.busy import jobs_by_shard
+from dwd.cluster.sharding.core.decisions import Action, DecisionRow
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.keys import Median, Spread, key_text, load_median
+from dwd.cluster.sharding.core.rules import Rules, rules_of
+from dwd.cluster.sharding.core.split_policy import describe
+
+NAMED_MAX = 8
+"""So many hot shards are named for a bucket or the cluster."""
+
+
+async def explain(context: AdminContext, seen: ClusterSnapshot, found: GroupSnapshot) -> Explanation:
+    """Explains a shard of the map. Raises NotFound where it has left the map meanwhile."""
+    number, survey = GroupId(found.group), context.shards.survey
+    shard, rules = await survey.shard(number), rules_of(context.meta.view.topology())
+    waiting = job_reasons(context, {number}) or job.about(context, {str(number)}, arguments={"group"})
+    if not waiting and rules.pressure(shard).share >= 1:
+        median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
+        last = None
+        if seen.is_led(CONTROL_GROUP):
+            with suppress(DwError):  # the rest of the answer is still worth having
+                last = next(iter(await context.shards.store.decisions(number, 1)), None)
+        waiting = (unsplit(shard, rules, median, last),)
+    told = group.explain(seen, found, waiting)
+    keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
+    return replace(
+        told, standing="; ".join((told.standing, keys, *([str(rules.pressure(shard))] if shard.leader else [])))
+    )
+
+
+def unsplit(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
+    """Says what a shard past its limit waits for. `last` is the latest decision about it."""
+    about, number = f"shard {shard.group}, which is past its limit,", shard.group
+    if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
+        return Reason(about=about, waits_for=f"less load: {describe(median)}", next=f"dwctl shard hot {number}")
+    if rules.criteria is None:
+        what = f"an operator, because the mode is {rules.mode}"
+        return Reason(about=about, waits_for=what, next=f"dwctl shard split {number}")
+    if rules.paused:
+        return Reason(about=about, waits_for="an operator, who paused the mode", next="dwctl shard mode resume")
+    if last is not None and last.held and last.action == Action.SPLIT:
+        what = "; ".join((f"a split that was held back ({last.held})", *last.considered[-1:]))
+        return Reason(about=about, waits_for=what, next=f"dwctl shard history {number}")
+    what = f"the {rules.mode} mode, which splits it after {rules.criteria.hot_windows} windows past the limit"
+    return Reason(about=about, waits_for=what)
+
+
+def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
+    """Returns the splits, merges and moves that concern these shards, also as the children of one."""
+    view = context.meta.view
+    jobs = {row.job for number, row in jobs_by_shard(view).items() if number in shards}
+    for one in view.topology().shard_map.reshardings:
+        if any(child.group in shards for child in one.children):
+            jobs.add(one.job)
+    return tuple(job.reason_of(row) for row in view.live_jobs() if row.job in jobs)
+
+
+async def overview(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
+    """Returns the jobs of these shards, and names the hottest of those that are past their limit without one."""
+    view = context.meta.view
+    busy = jobs_by_shard(view)
+    free = [one for one in await context.shards.survey.shards() if one.group in shards and one.group not in busy]
+    return (*job_reasons(context, shards), *hottest(free, rules_of(view.topology())))
+
+
+def hottest(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
+    for shard in sorted(shards, key=lambda one: -rules.pressure(one).share)[:NAMED_MAX]:
+        if (pressure := rules.pressure(shard)).share >= 1:
+            what = f"a split, or less load: it has {pressure}"
+            yield Reason(about=f"shard {shard.group}", waits_for=what, next=f"dwctl why shard/{shard.group}")

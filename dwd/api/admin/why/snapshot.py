@@ -1,0 +1,96 @@
+"""A snapshot of the cluster as its nodes report it now. Explanations use it so that they never show stale state."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.ids import group_kind
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeSnapshot:
+    """`state` is "up" if the node answered, else "down" or "unreachable". `silent_seconds` is the time since the last
+    contact, or None if unknown. `full` says why the node is full, and is empty if it has space.
+    """
+
+    id: str
+    name: str
+    state: str
+    address: str
+    standing: str = "active"
+    silent_seconds: float | None = None
+    clock_offset_seconds: float = 0.0
+    clock_off: bool = False
+    full: str = ""
+    full_seconds: float = 0.0
+    disk_slow: bool = False
+    maintenance_until_unix_ms: int = 0
+    """0 for a node that is not in maintenance."""
+    maintenance_reason: str = ""
+    failed_over: bool = False
+    unapplied: tuple[str, ...] = ()
+    """The settings that have not taken effect on it; `unapplied_why` says why."""
+    unapplied_why: str = ""
+    autopilot: str = ""
+    """What autopilot waits for before it removes the node; empty while it is up, or autopilot is off."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeviceSnapshot:
+    id: str
+    node: str
+    node_name: str
+    state: str
+    reason: str = ""
+    full_seconds: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupSnapshot:
+    """`leader` is a node name, or empty if no leader is known. `members` holds (node name, state) pairs."""
+
+    group: int
+    leader: str
+    members: tuple[tuple[str, str], ...] = ()
+    quarantined: str = ""
+    alarm: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"group {self.group} ({group_kind(self.group)})"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeferredRepair:
+    """A repair that failed and is tried again later."""
+
+    block: str
+    place: str
+    reason: str
+    tries: int
+    again_seconds: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterSnapshot:
+    """`degraded` counts the blocks that are not fully redundant, and is None if unknown."""
+
+    name: str
+    health: str
+    nodes: tuple[NodeSnapshot, ...]
+    devices: tuple[DeviceSnapshot, ...]
+    groups: tuple[GroupSnapshot, ...]
+    parked: tuple[DeferredRepair, ...] = ()
+    degraded: int | None = None
+    uncounted: bool = False
+
+    def group(self, number: int) -> GroupSnapshot | None:
+        return next((group for group in self.groups if group.group == number), None)
+
+    def is_up(self, node_name: str) -> bool:
+        return any(node.name == node_name and node.state == "up" for node in self.nodes)
+
+    def is_led(self, number: int) -> bool:
+        """Whether the group has a leader on a node that answers."""
+        group = self.group(number)
+        return group is not None and bool(group.leader) and self.is_up(group.leader)

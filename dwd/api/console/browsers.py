@@ -1,0 +1,93 @@
+"""What keeps other sites from using a person's browser against the console: headers, cookies and checks.
+
+Source: OWASP's cheat sheets on CSRF and session management; W3C Fetch Metadata; RFC 6265.
+Hazard: browsers take all ports of a host for one site, and the S3 port serves HTML that users stored. So SameSite is
+not enough, and every request is held to its origin.
+"""
+
+from __future__ import annotations
+
+import hmac
+import ipaddress
+from collections.abc import Mapping
+
+from dwd.api.console.options import ROOT, ConsoleOptions
+from dwd.api.rest.mounts import host_name
+from dwd.base.errors import PermissionDenied
+
+CSRF_HEADER = "x-csrf-token"
+COOKIES_MAX = 8
+POLICY = (
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
+    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+STORED_POLICY = "default-src 'none'; sandbox; frame-ancestors 'none'"
+"""For what users stored, which must never run as a page of the console."""
+HEADERS = {
+    "Content-Security-Policy": POLICY,
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "same-origin",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Cache-Control": "no-store",
+}
+
+
+def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
+    """Refuses a name that a stranger may have pointed at this node (DNS rebinding). Raises PermissionDenied.
+
+    Over TLS the browser has checked the name against the certificate.
+    """
+    name = host_name(host)
+    if name and (secure or name == "localhost" or name in options.hosts or _is_address(name)):
+        return
+    hint = "call it by its address, or set [console] url"
+    raise PermissionDenied("console.host", "the console does not go by this name", hint=hint)
+
+
+def require_origin(method: str, headers: Mapping[str, str], *, secure: bool) -> None:
+    """Refuses what another site makes the browser send, except for following a link. Raises PermissionDenied."""
+    own = f"{'https' if secure else 'http'}://{headers.get('host', '')}".lower()
+    foreign = headers.get("sec-fetch-site", "none") not in {"same-origin", "none"}
+    if method in {"GET", "HEAD"}:
+        follows_link = headers.get("sec-fetch-dest") == "document"
+        allowed = follows_link or (not foreign and headers.get("origin", own).lower() == own)
+    else:
+        allowed = not foreign and headers.get("origin", "").lower() == own
+    if not allowed:
+        hint = "a proxy in front of the console must pass the Host header on"
+        raise PermissionDenied("console.cross_site", "this request came from another site", hint=hint)
+
+
+def require_token(sent: str, expected: str) -> None:
+    """Raises PermissionDenied unless the request carries the CSRF token of its session."""
+    if not hmac.compare_digest(sent.encode(errors="replace"), expected.encode()):
+        raise PermissionDenied("console.csrf", "this page belongs to another session", hint="load the page again")
+
+
+def cookie_name(options: ConsoleOptions, *, secure: bool) -> str:
+    """The prefix keeps pages without TLS from setting the cookie."""
+    return f"{'__Secure-' if secure else ''}dwd-{options.node}"
+
+
+def cookies(headers: Mapping[str, str], name: str) -> list[str]:
+    """Returns the values of a cookie. There are several where another port of the host has set one too."""
+    pairs = (pair.strip().partition("=") for pair in headers.get("cookie", "").split(";"))
+    return [value for found, _, value in pairs if found == name][:COOKIES_MAX]
+
+
+def set_cookie(name: str, secret: str, *, secure: bool) -> dict[str, str]:
+    """Returns the header that sets the cookie, or removes it when `secret` is empty.
+
+    SameSite is Lax so that the link in a notification opens its page. No GET changes anything.
+    """
+    flags = ("; Secure" if secure else "") + ("" if secret else "; Max-Age=0")
+    return {"Set-Cookie": f"{name}={secret}; Path={ROOT}; HttpOnly; SameSite=Lax{flags}"}
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        return False
+    return True

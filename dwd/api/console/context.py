@@ -1,0 +1,29 @@
+"""The dependencies that a node passes to its console."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+
+from dwd.api.console.options import ConsoleOptions
+from dwd.api.console.sessions import Links, RoleOf
+from dwd.api.rest.authentication import Tokens
+from dwd.base.clock import Clock
+from dwd.net.middleware.chain import Middleware
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConsoleContext:
+    """`ensure_fresh` raises Unavailable while this node's replica of the control group is stale."""
+
+    options: ConsoleOptions
+    clock: Clock
+    servicers: Sequence[object]
+    links: Links
+    tokens: Tokens
+    role_of: RoleOf
+    ensure_fresh: Callable[[], Awaitable[None]]
+    middleware: Middleware = field(default_factory=Middleware)
+    logoff_seconds: Callable[[], float] = lambda: math.inf
+    """Returns the idle timeout that a compliance framework requires. It applies if it is shorter than the option."""

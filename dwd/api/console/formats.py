@@ -1,0 +1,128 @@
+"""The filters of templates: how figures, times and addresses are written. A figure that is not known is a dash."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from markupsafe import Markup
+
+from dwd.api.console.options import ROOT
+from dwd.base.escaping import visible, visible_lines
+from dwd.base.units import (
+    counted,
+    first_few,
+    format_bytes,
+    format_duration,
+    format_instant,
+    format_time,
+    percent_down,
+    time_left,
+)
+
+UNKNOWN = "\N{EN DASH}"
+_TONES = {
+    "good": "active attested closed current delivered done enabled enforced finished healthy kept leader met ok passed "
+    "replicate resolved succeeded successful up whole",
+    "warn": "at_risk behind blocked burning cancelling degraded different doubtful draining full lagging low missed "
+    "not_assessed overdue parked paused pending probe read_only retrying spared throttled unaware "
+    "unsure waiting warning",
+    "bad": "abandoned critical cut dead down exhausted expired exposed failed fenced firing hung lost missing not_kept "
+    "quarantined refused revoked timed_out unavailable unhealthy unreachable unreadable violated",
+    "info": "acknowledged advice info maintenance move planned predicting queued rebuilding running sending snapshot",
+}
+_TONE_OF = {word.replace("_", " "): tone for tone, words in _TONES.items() for word in words.split()}
+_STRONG = re.compile(r"\*\*(.+?)\*\*")
+_QUOTED = re.compile(r"(?<![^\s(])`([^`]+)`(?=[.,:;?!)]*(?:\s|$))")
+"""Backquotes within a word belong to a key or a name, and stay."""
+
+
+def url(*segments: object, **query: object) -> str:
+    """Returns the address of a page, like /ui/jobs/j7?after=3. Empty variables are left out."""
+    path = "".join(f"/{quote(str(segment), safe='')}" for segment in segments)
+    return with_query(ROOT + path, **query)
+
+
+def with_query(path: str, /, **query: object) -> str:
+    given = urlencode({name: value for name, value in query.items() if value not in {"", None}}, quote_via=quote)
+    return f"{path}?{given}" if given else path
+
+
+def tone(state: str) -> str:
+    """Tells the colour of a state: "good", "warn", "bad", "info" or "plain"."""
+    return _TONE_OF.get(state.lower(), "plain")
+
+
+def optional(message: Any, name: str) -> Any:
+    """Returns an optional field of a protobuf message, or None where it is absent."""
+    return getattr(message, name) if message.HasField(name) else None
+
+
+def percent(share: float | None, digits: int = 0) -> str:
+    return UNKNOWN if share is None else f"{percent_down(share, digits):.{digits}f}\N{NO-BREAK SPACE}%"
+
+
+def fill_tone(used: float) -> str:
+    """Tells the colour of a device or a cluster of which this share is used."""
+    return "bad" if used >= 0.95 else "warn" if used >= 0.85 else ""
+
+
+def moment(unix_ms: int) -> Markup | str:
+    """Renders a time in UTC."""
+    if not unix_ms:
+        return UNKNOWN
+    return Markup('<time datetime="{}">{}</time>').format(format_instant(unix_ms), format_time(unix_ms))
+
+
+def ago(unix_ms: int) -> Markup | str:
+    """Renders a time that the browser shows as "3 min ago" or "in 2 h", so that the part need not be sent again."""
+    if not unix_ms:
+        return UNKNOWN
+    markup = Markup('<time data-relative datetime="{0}" title="{1}">{1}</time>')
+    return markup.format(format_instant(unix_ms), format_time(unix_ms))
+
+
+def prose(text: str) -> Markup:
+    """Renders a message of the cluster, with what stands in backquotes as code."""
+    pieces = _QUOTED.split(visible_lines(text))
+    return Markup().join(Markup("<code>{}</code>").format(one) if at % 2 else one for at, one in enumerate(pieces))
+
+
+def marked(text: str) -> Markup:
+    """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
+    pieces = _STRONG.split(visible_lines(text))
+    return Markup().join(Markup("<b>{}</b>").format(one) if at % 2 else prose(one) for at, one in enumerate(pieces))
+
+
+def sentence(text: str) -> str:
+    """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
+    first = text.partition(" ")[0]
+    return (text[0].upper() + text[1:] if first.isalpha() else text).removesuffix(".") + "." if text else ""
+
+
+def _or_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
+    return lambda value: UNKNOWN if value is None else render(value)
+
+
+FILTERS: dict[str, Callable[..., Any]] = {
+    "ago": ago,
+    "bytes": _or_unknown(format_bytes),
+    "counted": counted,
+    "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
+    "duration": _or_unknown(format_duration),
+    "fill_tone": fill_tone,
+    "first_few": first_few,
+    "left": _or_unknown(time_left),
+    "marked": marked,
+    "moment": moment,
+    "number": _or_unknown("{:,.0f}".format),
+    "optional": optional,
+    "percent": percent,
+    "prose": prose,
+    "sentence": sentence,
+    "tame": visible,
+    "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
+    "tone": tone,
+}

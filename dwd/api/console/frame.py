@@ -1,0 +1,105 @@
+"""Puts pages together: their parts, the menu around them, and what stands in the place of something that failed."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Sequence
+
+import structlog
+from markupsafe import Markup
+
+from dwd.api.console.formats import with_query
+from dwd.api.console.options import LIVE, ROOT
+from dwd.api.console.page import Page, Part, Section, Values, View
+from dwd.api.console.rendering import Renderer
+from dwd.api.console.sessions import Session
+from dwd.api.plugins.access import role_name
+from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation
+from dwd.base.version import VERSION
+
+LOAD_SECONDS = 10.0
+_log = structlog.get_logger("dwd.console")
+
+
+async def _cluster(view: View) -> Values:
+    status = await view.look("Admin/ClusterStatus")
+    return {"status": status, "node": next((one.name for one in status.nodes if one.id == status.answered_by), "")}
+
+
+CLUSTER = Part(name="cluster", load=_cluster)
+FRAME = Page(path="", title="", template="frame.html", parts=(CLUSTER,))
+"""The live part that every page has: how the cluster stands."""
+
+
+class Frame:
+    """Renders the pages of one console."""
+
+    def __init__(self, renderer: Renderer, pages: Sequence[Page]) -> None:
+        self._renderer = renderer
+        self._listed = [page for page in pages if page.section is not None]
+        by_section = {one.value: [page for page in self._listed if page.section is one] for one in Section}
+        self._menu = {heading: listed for heading, listed in by_section.items() if listed}
+
+    async def part(self, page: Page, part: Part, view: View) -> Markup:
+        """Renders a part, or why it cannot be shown."""
+        try:
+            return await self._renderer.render(page.template, part.name, await loaded(part.load(view)), view=view)
+        except Exception as error:  # noqa: BLE001 - the other parts of the page are still of use
+            macro = "no_cluster" if page is FRAME else "failure"
+            return await self._renderer.render(FRAME.template, macro, {"error": presentable(error)})
+
+    async def page(self, page: Page, view: View, session: Session, values: Values, parts: dict[str, Markup]) -> Markup:
+        """Renders a whole page from the arguments of its macro and the HTML of its parts."""
+        wrap = Markup('<div class="part" id="part-{0}" sse-swap="part-{0}">{1}</div>')
+        placed = {name: wrap.format(name, html) for name, html in parts.items()}
+        content = await self._renderer.render(page.template, "page", values, view=view, parts=placed)
+        query = {name: view.arguments[name] for name in page.query}
+        return await self._around(
+            session,
+            view,
+            title=page.title.format_map(view.arguments),
+            content=content,
+            cluster=placed[CLUSTER.name],
+            files=page.files,
+            live=with_query(LIVE, page=with_query(view.path, **query)),
+        )
+
+    async def error(self, error: DwError, title: str, viewer: tuple[Session, View] | None) -> Markup:
+        """Renders the page of a request that failed. Only somebody who has signed in gets the menu."""
+        content = await self._renderer.render(FRAME.template, "failure", {"error": error})
+        if viewer is None:
+            return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
+        return await self._around(*viewer, title=title, content=content, cluster="", files=(), live="")
+
+    async def sign_in(self, go_to: str, error: DwError | None = None) -> Markup:
+        return await self._renderer.render(FRAME.template, "sign_in", {"go_to": go_to, "error": error})
+
+    async def _around(self, session: Session, view: View, **values: object) -> Markup:
+        below = (one for one in self._listed if one.path != ROOT and f"{view.path}/".startswith(f"{one.path}/"))
+        values |= {
+            "menu": self._menu,
+            "current": next((one.path for one in below), ROOT if view.path == ROOT else ""),
+            "person": {"name": session.name, "role": role_name(view.role), "csrf_token": session.csrf_token},
+            "version": VERSION,
+        }
+        return await self._renderer.render(FRAME.template, "whole", values)
+
+
+async def loaded(loading: Awaitable[Values]) -> Values:
+    """Waits for the values of a page or part. Raises DeadlineExceeded when they take too long."""
+    try:
+        async with asyncio.timeout(LOAD_SECONDS):
+            return await loading
+    except TimeoutError:
+        message = f"the cluster did not answer within {LOAD_SECONDS:g} seconds"
+        raise DeadlineExceeded("console.slow", message, hint="`dwctl why cluster` tells what it waits for") from None
+
+
+def presentable(error: Exception) -> DwError:
+    """Returns the error as people may see it. A bug is logged, and they get the id to find it by."""
+    if isinstance(error, DwError) and not isinstance(error, InvariantViolation):
+        return error
+    incident = secrets.token_hex(8)
+    _log.error("console failed", request_id=incident, exc_info=error)
+    return DwError("console.failed", "the console failed", hint=f"this node's log tells more under {incident}")

@@ -1,0 +1,56 @@
+"""Graphs from the history of metrics, and the spans of time that people choose for them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.api.console.page import View
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import DAY_SECONDS
+
+SPANS = {"15m": 900, "1h": 3_600, "6h": 21_600, "24h": DAY_SECONDS, "7d": 7 * DAY_SECONDS, "30d": 30 * DAY_SECONDS}
+"""By the value of `span` in a page's query."""
+SPAN_DEFAULT = "1h"
+POINTS = 120
+STEP_SECONDS_MIN = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recorded:
+    """The answer to some queries. Every series has a value, or None for a gap, at each of the times."""
+
+    unix_ms: list[int]
+    results: list[Any]
+    unreachable: list[str]
+
+    def series(self, query: int) -> dict[str, list[float | None]]:
+        """Returns the series of one query, by the values of their labels."""
+        found = {}
+        for one in self.results[query].series:
+            known = {point.unix_ms: point.value for point in one.points}
+            found[" ".join(one.labels[name] for name in sorted(one.labels))] = [known.get(at) for at in self.unix_ms]
+        return found
+
+    def values(self, query: int) -> list[float | None]:
+        """Returns the only series of a query that groups by nothing."""
+        return self.series(query).get("") or [None] * len(self.unix_ms)
+
+
+def chosen_span(view: View) -> str:
+    """Raises InvalidArgument."""
+    span = view.arguments["span"] or SPAN_DEFAULT
+    if span not in SPANS:
+        raise InvalidArgument("console.span", "there is no such span", hint=f"choose one of {', '.join(SPANS)}")
+    return span
+
+
+async def recorded(
+    view: View, queries: Iterable[Mapping[str, object]], seconds: int, step_seconds: int = 0
+) -> Recorded:
+    """Asks all nodes for the last `seconds`, or for now alone. A query has the fields of MetricQuery."""
+    step = step_seconds or (max(STEP_SECONDS_MIN, seconds // POINTS) if seconds else 0)
+    reply = await view.look("Metrics/QueryMetrics", queries=list(queries), seconds=seconds, step_seconds=step)
+    times = list(range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1_000))
+    return Recorded(unix_ms=times, results=list(reply.results), unreachable=list(reply.unreachable))

@@ -1,0 +1,197 @@
+"""The live parts of pages, sent as server-sent events.
+
+Invariants: a part is rendered once for all who look at the same address with the same role, and only while one of them
+does. A stream holds no queue: a slow reader gets the newest HTML of each part. It never keeps its session alive.
+Source: HTML Living Standard, 9.2 (the format of events).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import OrderedDict
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import structlog
+from markupsafe import Markup
+
+from dwd.api.console.page import Page, Part, View
+from dwd.api.console.sessions import Session, Sessions
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Unauthenticated
+from dwd.meta.core.control.rows import Role
+from dwd.runtime.tasks import Tasks
+
+STREAMS_MAX = 32
+"""Each holds one of the admin listener's connections, of which one address may have half."""
+STREAMS_PER_SESSION_MAX = 8
+STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
+"""Else anybody who may only look could take all streams from those who must act."""
+BEAT_SECONDS = 5.0
+"""A stream says something this often, so that the browser can tell a silent network from a quiet cluster."""
+KEPT_MAX = 64
+"""Parts of pages that were just served, whose streams are about to open."""
+_LINE_END = re.compile(r"\r\n|\r|\n")
+_log = structlog.get_logger("dwd.console")
+
+Render = Callable[[Page, Part, View], Awaitable[Markup]]
+"""It shows a failure as HTML instead of raising it."""
+_Key = tuple[str, str, Role, str, tuple[tuple[str, str], ...]]
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class _Stream:
+    session: Session
+    view: View
+    stirred: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class _Feed:
+    """One part at one address for one role. `at` is when `html` was rendered, in monotonic seconds."""
+
+    html: str | None = None
+    at: float = float("-inf")
+    streams: list[_Stream] = field(default_factory=list)
+    outdated: asyncio.Event = field(default_factory=asyncio.Event)
+    task: asyncio.Task[None] | None = None
+
+
+class Live:
+    """The streams of one node, and the parts that they show."""
+
+    def __init__(self, render: Render, sessions: Sessions, clock: Clock) -> None:
+        self._render = render
+        self._sessions = sessions
+        self._clock = clock
+        self._streams: list[_Stream] = []
+        self._feeds: dict[_Key, _Feed] = {}
+        self._kept: OrderedDict[_Key, _Feed] = OrderedDict()
+        self._tasks = Tasks("console", lambda name, error: _log.error("console task failed", task=name, exc_info=error))
+        self._closed = False
+
+    def __len__(self) -> int:
+        return len(self._streams)
+
+    async def first(self, page: Page, part: Part, view: View) -> Markup:
+        """Renders a part for a page that is being served, and keeps it for the stream that the page will open."""
+        html, key = await self._render(page, part, view), _key(page, part, view)
+        if key in self._feeds:
+            self._publish(self._feeds[key], html)
+        else:
+            self._kept[key] = _Feed(html=html, at=self._clock.monotonic())
+            if len(self._kept) > KEPT_MAX:
+                _ = self._kept.popitem(last=False)
+        return html
+
+    def refresh(self) -> None:
+        """Renders every part again at once, after a change."""
+        self._kept.clear()
+        for feed in self._feeds.values():
+            feed.outdated.set()
+
+    def stir(self) -> None:
+        """Has every stream look at its session now."""
+        for stream in self._streams:
+            stream.stirred.set()
+
+    async def close(self) -> None:
+        self._closed = True
+        self.stir()
+        await self._tasks.close()
+
+    async def events(
+        self, session: Session, view: View, parts: Iterable[tuple[Page, Part]]
+    ) -> AsyncGenerator[bytes, None]:
+        """Yields nothing first, once the stream is admitted, and then its events. Raises Busy."""
+        if self._closed or not self._has_room(session):
+            raise Busy("console.streams", "too many live pages are open", hint="close some, or use another node")
+        stream, feeds = _Stream(session=session, view=view), {}
+        self._streams.append(stream)
+        try:
+            for page, part in parts:
+                feeds[part.name] = self._join(stream, page, part)
+            yield b""
+            sent: dict[str, str] = {}
+            while not self._closed:
+                stream.stirred.clear()
+                if farewell := self._farewell(stream):
+                    yield farewell
+                    return
+                ready = {name: feed.html for name, feed in feeds.items() if feed.html is not None}
+                news = {name: html for name, html in ready.items() if html != sent.get(name)}
+                sent |= news
+                yield b"".join(_event(f"part-{name}", html) for name, html in news.items()) + _event("beat", "")
+                await _wait(stream.stirred, BEAT_SECONDS)
+        finally:
+            self._leave(stream)
+
+    def _has_room(self, session: Session) -> bool:
+        own = [one.session for one in self._streams if str(one.session.peer) == str(session.peer)]
+        return (
+            len(self._streams) < STREAMS_MAX
+            and len(own) < STREAMS_PER_PERSON_MAX
+            and own.count(session) < STREAMS_PER_SESSION_MAX
+        )
+
+    def _farewell(self, stream: _Stream) -> bytes:
+        """Returns the last event of a stream whose session has ended or changed its role."""
+        try:
+            return b"" if self._sessions.role(stream.session) is stream.view.role else _event("stale", "")
+        except Unauthenticated as error:
+            return _event("ended", error.message)
+
+    def _join(self, stream: _Stream, page: Page, part: Part) -> _Feed:
+        key = _key(page, part, stream.view)
+        if (feed := self._feeds.get(key)) is None:
+            feed = self._kept.pop(key, None)
+            if feed is None or self._clock.monotonic() - feed.at > BEAT_SECONDS:
+                feed = _Feed()
+            feed.task = self._tasks.spawn(self._keep_current(feed, page, part), name=part.name)
+            self._feeds[key] = feed
+        feed.streams.append(stream)
+        return feed
+
+    def _leave(self, stream: _Stream) -> None:
+        self._streams.remove(stream)
+        for key, feed in list(self._feeds.items()):
+            if stream in feed.streams:
+                feed.streams.remove(stream)
+            if not feed.streams and feed.task is not None:
+                feed.task.cancel()
+                del self._feeds[key]
+
+    async def _keep_current(self, feed: _Feed, page: Page, part: Part) -> None:
+        while True:
+            if feed.html is not None:
+                due_in = None if part.seconds is None else feed.at + part.seconds - self._clock.monotonic()
+                await _wait(feed.outdated, due_in)
+            feed.outdated.clear()
+            self._publish(feed, await self._render(page, part, feed.streams[-1].view))
+
+    def _publish(self, feed: _Feed, html: str) -> None:
+        feed.at = self._clock.monotonic()
+        if html != feed.html:
+            feed.html = html
+            for stream in feed.streams:
+                stream.stirred.set()
+
+
+def _key(page: Page, part: Part, view: View) -> _Key:
+    """The parts of the frame have no path, and are the same on every page."""
+    viewer = str(view.peer) if part.personal else ""
+    return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
+
+
+async def _wait(event: asyncio.Event, seconds: float | None) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await event.wait()
+
+
+def _event(name: str, data: str) -> bytes:
+    """Every kind of line end begins a new data line, so no content can forge an event."""
+    lines = "".join(f"data: {line}\n" for line in _LINE_END.split(data))
+    return f"event: {name}\n{lines}\n".encode(errors="replace")

@@ -1,0 +1,45 @@
+"""What the admin listener knows of the console. The rest is loaded when the first browser comes, so it costs a node
+neither time at its start nor memory while nobody looks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from importlib import import_module
+from typing import Protocol
+
+from dwd.api.console.context import ConsoleContext
+from dwd.api.rest.mounts import MountRequest
+from dwd.api.s3.exchange import Reply
+
+
+class _Site(Protocol):
+    async def answer(self, visit: MountRequest) -> Reply: ...
+
+    async def close(self) -> None: ...
+
+
+class Console:
+    """Implements `dwd.api.rest.mounts.Mount`."""
+
+    def __init__(self, context: ConsoleContext) -> None:
+        self._context = context
+        self._loading = asyncio.Lock()
+        self._site: _Site | None = None
+
+    async def answer(self, visit: MountRequest) -> Reply:
+        async with self._loading:
+            if self._site is None:
+                self._site = await asyncio.to_thread(self._load)
+        return await self._site.answer(visit)
+
+    async def close(self) -> None:
+        """Ends the live streams, which would else hold up the listener's stop."""
+        if self._site is not None:
+            await self._site.close()
+
+    def _load(self) -> _Site:
+        site: _Site = import_module("dwd.api.console.site").Site(
+            self._context, import_module("dwd.api.console.pages.table").PAGES
+        )
+        return site

@@ -1,0 +1,146 @@
+"""How a page of the console is declared, and what its code is given. docs/design/console.md shows an example."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any
+
+from dwd.api.admin.job_access import JOBS
+from dwd.api.console.rpc.api import Api, Fields
+from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.api.s3.body import BodySource
+from dwd.api.s3.exchange import Reply
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.meta.core.control.rows import Role
+from dwd.net.pki.peers import Peer
+
+Values = Mapping[str, object]
+"""The arguments of a template's macro."""
+
+
+class Arguments(dict[str, str]):
+    """The variables of an address or the fields of a form. One that is missing is empty."""
+
+    def __missing__(self, name: str) -> str:
+        return ""
+
+    def number(self, name: str, default: int = 0) -> int:
+        """Reads a whole number. Raises InvalidArgument."""
+        found = parse_number(self[name]) if self[name] else default
+        if found is None:
+            raise InvalidArgument("console.number", f"{name} is not a whole number", hint="write digits only")
+        return found
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class View:
+    """Somebody's look at a page. Every call of the admin API is made with that person's role.
+
+    Hazard: a part is rendered once for all viewers of one role. It must show nothing that depends on `peer`.
+    """
+
+    api: Api
+    clock: Clock
+    peer: Peer
+    role: Role
+    path: str
+    arguments: Arguments
+    """The variables of the path, and those of the query that the page names."""
+
+    async def look(self, method: str, /, **fields: object) -> Any:
+        """Reads with a method such as "Jobs/ListJobs". The answer is shared for a second, so do not change it."""
+        return await self.api.look(self.peer, self.role, method, fields)
+
+    async def call(self, method: str, /, **fields: object) -> Any:
+        """Calls a method that changes something, or whose answer depends on who asks."""
+        return await self.api.call(self.peer, self.role, method, fields)
+
+    def stream(self, method: str, /, **fields: object) -> AsyncGenerator[Any, None]:
+        return self.api.stream(self.peer, self.role, method, fields)
+
+    async def send(self, method: str, requests: AsyncIterator[Fields]) -> Any:
+        return await self.api.send(self.peer, self.role, method, requests)
+
+    def may(self, what: str) -> bool:
+        """Tells whether the role may call a method, or steer a kind of job. Templates hide buttons by it."""
+        return self.role in (METHODS[PREFIX + what].roles if "/" in what else JOBS.get(what, {Role.ADMIN}))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Part:
+    """A piece of a page, rendered by the macro `name` from what `load` returns. One that fails shows why, in its place.
+
+    It is rendered again every `seconds` while somebody looks, or only after an action where that is None.
+    """
+
+    name: str
+    load: Callable[[View], Awaitable[Values]]
+    seconds: float | None = 5.0
+    personal: bool = False
+    """It is rendered for each viewer apart, because it shows objects, and looks at those are checked and recorded."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Done:
+    """What an action tells the person. With `go_to` the browser goes to that address."""
+
+    message: str
+    go_to: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transfer:
+    """A request whose body or answer is not a page, such as an upload or a download."""
+
+    view: View
+    headers: Mapping[str, str]
+    body: BodySource
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TransferRoute:
+    """A route for uploads or downloads. Any method but GET needs the CSRF token in the header X-CSRF-Token."""
+
+    method: str
+    path: str
+    handle: Callable[[Transfer], Awaitable[Reply]]
+    query: tuple[str, ...] = ()
+
+
+class Section(Enum):
+    """The headings of the menu, in their order."""
+
+    WATCH = "Watch"
+    DATA = "Data"
+    CLUSTER = "Cluster"
+    OPERATE = "Operate"
+
+
+Action = Callable[[View, Arguments], Awaitable[Done]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Page:
+    """One page. The macro `page` of its template lays it out, and puts each part where it writes `parts.NAME`."""
+
+    path: str
+    """Like "/ui/jobs/{job}"."""
+    title: str
+    """It may name variables of the address, like "Job {job}"."""
+    template: str
+    section: Section | None = None
+    """Where the menu lists it. A page that is not listed belongs to the one whose path begins its own."""
+    query: tuple[str, ...] = ()
+    """The variables of the query that it reads."""
+    load: Callable[[View], Awaitable[Values]] | None = None
+    """Gives the arguments of the macro `page`. Where it fails, the whole page is an error."""
+    parts: tuple[Part, ...] = ()
+    actions: Mapping[str, Action] = field(default_factory=dict)
+    """By the value of the field `action` in a form that is posted to the page's address."""
+    doors: tuple[TransferRoute, ...] = ()
+    files: tuple[str, ...] = ()
+    """Its own scripts and style sheets in static/."""

@@ -1,0 +1,111 @@
+"""Buckets, their keys as folders, and uploads into them.
+
+Keys travel in the query, where browsers leave dots and slashes alone. Nothing here is live: reading wakes shards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from dwd.api.console.formats import with_query
+from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.lists import ROWS, if_there
+from dwd.api.console.rpc.api import Fields
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import Conflict, DeadlineExceeded, NotFound, Unavailable
+from dwd.base.numbers import parse_number
+
+KEYS_PER_PAGE = 100
+
+
+async def _buckets(view: View) -> Values:
+    wanted = {"after": view.arguments["after"] or _just_before(view.arguments["from"]), "limit": ROWS + 1}
+    try:
+        found, counted = await view.look("Admin/ListBuckets", **wanted), True
+    except (Unavailable, DeadlineExceeded):  # one shard without a leader must not hide the buckets of all others
+        found, counted = await view.look("Admin/ListBuckets", **wanted, without_usage=True), False
+    rows = found.buckets[:ROWS]
+    later = with_query(view.path, after=rows[-1].name) if len(found.buckets) > ROWS else ""
+    return {"rows": rows, "counted": counted, "later": later}
+
+
+def _just_before(name: str) -> str:
+    """Returns a text that only `name` and later names of buckets come behind."""
+    return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~" if name[-1:] > " " and name.isascii() else name
+
+
+async def _bucket(view: View) -> Values:
+    """Fails for a bucket that does not exist. Whatever else is wrong, the listing says so in its place."""
+    name, prefix = view.arguments["bucket"], view.arguments["prefix"]
+    found = await view.look("Admin/ListBuckets", after=_just_before(name), limit=1, without_usage=True)
+    if not found.buckets or found.buckets[0].name != name:
+        raise NotFound("objects.no_such_bucket", f"there is no bucket {name[:63]!r}", hint="see `dwctl bucket list`")
+    return {"bucket": found.buckets[0], "folder": _folder(prefix)}
+
+
+async def _keys(view: View) -> Values:
+    given = view.arguments
+    wanted = {"bucket": given["bucket"], "prefix": given["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
+    if given["show"] == "versions":
+        after = {"after_key": given["after"], "after_version": given["after_version"]}
+        page = await view.look("Browsing/ListObjectVersions", **wanted, **after)
+        objects, last, last_version = page.versions, page.next_key, page.next_version
+    else:
+        page = await view.look("Admin/ListObjects", **wanted, after=given["after"])
+        objects, last, last_version = page.objects, page.next_after if page.truncated else "", ""
+    first = {"prefix": given["prefix"], "show": given["show"]}
+    return {
+        "folder": _folder(given["prefix"]),
+        "prefixes": page.prefixes,
+        "objects": objects,
+        "first": with_query(view.path, **first) if given["after"] else "",
+        "later": with_query(view.path, **first, after=last, after_version=last_version) if last else "",
+    }
+
+
+def _folder(prefix: str) -> str:
+    return prefix[: prefix.rfind("/") + 1]
+
+
+async def _upload(transfer: Transfer) -> Reply:
+    """Stores the body as it arrives. An object that exists is only replaced where the person said so."""
+    view, given = transfer.view, transfer.view.arguments
+    place = {"bucket": given["bucket"], "key": given["key"]}
+    # The shard judges this again when it stores. Asking first saves sending a large file in vain.
+    if not given["replace"] and await if_there(view.call("Admin/StatObject", **place)):
+        raise Conflict("objects.precondition_failed", "an object has this key", hint="allow replacing it")
+
+    async def requests() -> AsyncIterator[Fields]:
+        size = parse_number(transfer.headers.get("content-length", ""))
+        kind = transfer.headers.get("content-type", "")
+        yield {"head": {**place, "size": size, "content_type": kind, "only_if_absent": not given["replace"]}}
+        while piece := await transfer.body.read():
+            yield {"chunk": piece}
+
+    await view.send("Admin/PutObject", requests())
+    return Reply(status=204)
+
+
+PAGES = (
+    Page(
+        path="/ui/buckets",
+        title="Buckets",
+        template="buckets.html",
+        section=Section.DATA,
+        query=("after", "from"),
+        parts=(Part(name="buckets", load=_buckets, seconds=None),),
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/buckets/{bucket}",
+        title="{bucket}",
+        template="bucket.html",
+        query=("prefix", "show", "after", "after_version"),
+        load=_bucket,
+        parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
+        doors=(
+            TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),
+        ),
+        files=("pages.css", "upload.js"),
+    ),
+)

@@ -1,0 +1,96 @@
+"""Jobs: those that run and ran, one of them step by step, and the plan of one that is to be started."""
+
+from __future__ import annotations
+
+from dwd.api.console.formats import url, with_query
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
+from dwd.api.console.pages.lists import ROWS
+from dwd.base.errors import InvalidArgument, SafetyRefused
+
+PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at")
+"""The arguments of the jobs that other pages offer."""
+EVENTS = 10
+_TOLD = {"pause": "is paused", "resume": "goes on", "cancel": "is being cancelled"}
+
+
+async def _jobs(view: View) -> Values:
+    given = view.arguments
+    first = {"show": given["show"], "kind": given["kind"]}
+    wanted = {"over": given["show"] != "live", "kind": given["kind"], "before": given["before"]}
+    found = await view.look("Jobs/ListJobs", **wanted, limit=ROWS)
+    return {
+        "rows": sorted(found.jobs, key=lambda one: one.over),
+        "first": with_query(view.path, **first) if given["before"] else "",
+        "later": with_query(view.path, **first, before=found.jobs[-1].job) if found.more and found.jobs else "",
+    }
+
+
+async def _job(view: View) -> Values:
+    return {"job": await view.look("Jobs/GetJob", job=view.arguments["job"])}
+
+
+async def _history(view: View) -> Values:
+    found = await view.look("Events/ListEvents", job=view.arguments["job"], latest=True, limit=EVENTS)
+    return {"rows": found.events[::-1]}
+
+
+async def steer(view: View, form: Arguments) -> Done:
+    """Pauses, resumes or cancels the job of the page, as the name of the action says."""
+    wish = form["action"]
+    job = await view.call("Jobs/SetJob", job=view.arguments["job"], action=f"JOB_ACTION_{wish.upper()}")
+    return Done(message=f"Job {job.job} {f'is {job.state}' if job.over else _TOLD[wish]}.")
+
+
+STEERING = dict.fromkeys(_TOLD, steer)
+
+
+def _order(view: View) -> dict[str, object]:
+    given = view.arguments
+    return {"kind": given["kind"], "arguments": {name: given[name] for name in PLANNED if given[name]}}
+
+
+async def _plan(view: View) -> Values:
+    try:
+        return {"plan": await view.call("Jobs/PlanJob", **_order(view)), "refusal": None}
+    except SafetyRefused as refusal:
+        return {"plan": None, "refusal": refusal}
+
+
+async def _start(view: View, form: Arguments) -> Done:
+    """Starts the plan that was shown, and no other."""
+    if not form["plan"]:
+        raise InvalidArgument("console.no_plan", "no plan was agreed to", hint="load the page again")
+    started = await view.call("Jobs/StartJob", **_order(view), plan_hash=form["plan"])
+    message = f"Job {started.job} does this already." if started.existed else f"Job {started.job} has started."
+    return Done(message=message, go_to=url("jobs", started.job))
+
+
+PAGES = (
+    Page(
+        path="/ui/jobs",
+        title="Jobs",
+        template="jobs.html",
+        section=Section.OPERATE,
+        query=("show", "kind", "before"),
+        parts=(Part(name="jobs", load=_jobs),),
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/jobs/plan",
+        title="Plan of {kind}",
+        template="plan.html",
+        query=("kind", *PLANNED),
+        load=_plan,
+        actions={"start": _start},
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/jobs/{job}",
+        title="Job {job}",
+        template="job.html",
+        load=_job,
+        parts=(Part(name="progress", load=_job, seconds=2), Part(name="history", load=_history)),
+        actions=STEERING,
+        files=("pages.css",),
+    ),
+)

@@ -1,0 +1,44 @@
+"""Paginates lists that the admin API returns whole, and handles items that it does not find."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.api.console.formats import with_query
+from dwd.api.console.page import View
+from dwd.base.errors import NotFound
+
+ROWS = 50
+"""So many rows make a page of a table."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListPage:
+    """One page of a list. `earlier` and `later` are the URLs of the adjacent pages, and are empty at the ends."""
+
+    rows: Sequence[Any]
+    told: str
+    earlier: str
+    later: str
+
+
+def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
+    """Cuts out the page that the variable `skip` names. The addresses keep the variables `kept`."""
+    skip = min(view.arguments.number("skip"), max(0, len(rows) - 1) // ROWS * ROWS)
+    shown, query = rows[skip : skip + ROWS], {name: view.arguments[name] for name in kept}
+    return ListPage(
+        rows=shown,
+        told=f"{skip + 1:,} to {skip + len(shown):,} of {len(rows):,}",
+        earlier=with_query(view.path, **query, skip=max(0, skip - ROWS) or "") if skip else "",
+        later=with_query(view.path, **query, skip=skip + ROWS) if skip + ROWS < len(rows) else "",
+    )
+
+
+async def if_there(looking: Awaitable[Any]) -> Any:
+    """Returns None where what is asked for does not exist, such as the federation of a cluster that is in none."""
+    try:
+        return await looking
+    except NotFound:
+        return None

@@ -1,0 +1,159 @@
+"""The first page: what is wrong and what to do first, then traffic, capacity, exposure and budgets.
+
+All of it is answered from the nodes' memory and history, so a page that stays open wakes no shard.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from dwd.api.console.graph import Graph, Line
+from dwd.api.console.history import SPANS, chosen_span, recorded
+from dwd.api.console.options import ROOT
+from dwd.api.console.page import Page, Part, Section, Values, View
+from dwd.base.errors import DwError
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
+from dwd.features.alerting.core.conditions.forecast import SAMPLES_MIN, fall_per_second
+from dwd.features.alerting.pages import acknowledge
+
+LISTED_MAX = 5
+EVENTS_MAX = 6
+TREND_SECONDS = 7 * DAY_SECONDS
+FORECAST_SECONDS_MAX = 3 * 365 * DAY_SECONDS
+"""A week says nothing about a later day."""
+
+_REQUESTS = {"metric": "dwd.gateway.requests", "read": "rate"}
+_FAILED = {**_REQUESTS, "where": [{"label": "status", "match": "=~", "value": "5.."}]}
+_REFUSED = {**_REQUESTS, "where": [{"label": "status", "match": "=~", "value": "4.."}]}
+_P99 = {"metric": "dwd.gateway.request.duration", "read": "quantile", "quantile": 0.99}
+_P50 = {**_P99, "quantile": 0.5}
+_RECEIVED = {"metric": "dwd.gateway.received", "read": "rate"}
+_SENT = {"metric": "dwd.gateway.sent", "read": "rate"}
+_AVAILABLE = {"metric": "dwd.devices.available", "read": "mean", "by": ["node"]}
+
+
+async def _page(view: View) -> Values:
+    return {"span": chosen_span(view), "spans": SPANS}
+
+
+async def _attention(view: View) -> Values:
+    """The cluster's own diagnosis stands beside the alerts: it is there before they fire, and without a quorum."""
+    status, listed = await asyncio.gather(view.look("Admin/ClusterStatus"), _unless_failed(view, "Alerts/ListAlerts"))
+    why = await _unless_failed(view, "Jobs/Explain", id="cluster") if status.health != "healthy" else None
+    alerts = [one for one in listed.alerts if one.state != "pending"] if listed else []
+    alerts.sort(key=lambda one: bool(one.muted_by) or one.state != "firing")
+    return {
+        "status": status,
+        "alerts": alerts[:LISTED_MAX],
+        "more_alerts": len(alerts[LISTED_MAX:]),
+        "alerts_known": listed is not None,
+        "steps": [one for one in why.reasons if one.next][:LISTED_MAX] if why else [],
+        "reasons": list(status.reasons),
+    }
+
+
+async def _unless_failed(view: View, method: str, **fields: object) -> Any:
+    try:
+        return await view.look(method, **fields)
+    except DwError:
+        return None
+
+
+async def _figures(view: View) -> Values:
+    status, now = await asyncio.gather(view.look("Admin/ClusterStatus"), recorded(view, (_REQUESTS, _FAILED, _P99), 0))
+    requests, failed, p99 = (now.values(query)[-1] for query in range(3))
+    return {
+        "status": status,
+        "up": sum(node.state == "up" for node in status.nodes),
+        "requests": requests or 0.0,
+        "failed": (failed or 0.0) / requests if requests else None,
+        "p99": p99,
+    }
+
+
+async def _traffic(view: View) -> Values:
+    queries = _REQUESTS, _REFUSED, _FAILED, _P50, _P99, _RECEIVED, _SENT
+    past = await recorded(view, queries, SPANS[chosen_span(view)])
+    every, refused, failed, p50, p99, received, sent = map(past.values, range(len(queries)))
+    requests = (
+        Line(label="all", values=every),
+        Line(label="4xx", values=_none_counted(refused, every), tone="warn"),
+        Line(label="5xx", values=_none_counted(failed, every), tone="bad"),
+    )
+    latency = Line(label="p99", values=p99), Line(label="p50", values=p50)
+    throughput = Line(label="in", values=received), Line(label="out", values=sent)
+    return {
+        "requests": Graph(unix_ms=past.unix_ms, lines=requests, unit="/s"),
+        "latency": Graph(unix_ms=past.unix_ms, lines=latency, unit="s"),
+        "throughput": Graph(unix_ms=past.unix_ms, lines=throughput, unit="B/s"),
+        "unreachable": past.unreachable,
+    }
+
+
+def _none_counted(some: Sequence[float | None], every: Sequence[float | None]) -> list[float | None]:
+    """A counter of errors does not exist before the first one. Where requests were recorded, that means none."""
+    return [None if total is None else part or 0.0 for part, total in zip(some, every, strict=True)]
+
+
+async def _capacity(view: View) -> Values:
+    """The forecast adds up the trends of single nodes, so a node that was away for a while makes no trend."""
+    status, past = await asyncio.gather(
+        view.look("Admin/ClusterStatus"), recorded(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
+    )
+    serving = [one for one in status.devices if one.state not in {"lost", "retired"}]
+    devices = [one for one in serving if one.total_bytes]
+    total, free = sum(one.total_bytes for one in devices), sum(one.free_bytes for one in devices)
+    fullest = min(devices, key=lambda one: one.free_bytes / one.total_bytes, default=None)
+    trends = [fall_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
+    falls = [fall for fall in trends if fall is not None]
+    fall = sum(falls) if falls else None
+    full_in = free / fall if fall is not None and fall > 0 and free / fall <= FORECAST_SECONDS_MAX else None
+    return {
+        "total": total,
+        "free": free,
+        "untold": len(serving) - len(devices),
+        "fullest": fullest,
+        "fullest_node": next((node.name for node in status.nodes if fullest and node.id == fullest.node), ""),
+        "daily": None if fall is None else round(fall * DAY_SECONDS),
+        "full_in": full_in,
+        "full_at": 0 if full_in is None else view.clock.unix_ms() + round(full_in * 1_000),
+        "hours_needed": SAMPLES_MIN,
+    }
+
+
+async def _exposure(view: View) -> Values:
+    return {"heal": await view.look("Healing/HealStatus")}
+
+
+async def _budgets(view: View) -> Values:
+    status = await view.look("Slos/GetSloStatus")
+    known = sorted((one for one in status.objectives if one.HasField("budget_left")), key=lambda one: one.budget_left)
+    return {"objectives": known[:LISTED_MAX]}
+
+
+async def _events(view: View) -> Values:
+    return {"events": (await view.look("Events/ListEvents", latest=True, limit=EVENTS_MAX)).events[::-1]}
+
+
+PAGES = (
+    Page(
+        path=ROOT,
+        title="Overview",
+        template="overview.html",
+        section=Section.WATCH,
+        query=("span",),
+        load=_page,
+        parts=(
+            Part(name="attention", load=_attention),
+            Part(name="figures", load=_figures, seconds=10),
+            Part(name="traffic", load=_traffic, seconds=30),
+            Part(name="capacity", load=_capacity, seconds=60),
+            Part(name="exposure", load=_exposure, seconds=10),
+            Part(name="budgets", load=_budgets, seconds=10),
+            Part(name="events", load=_events, seconds=10),
+        ),
+        actions={"acknowledge": acknowledge},
+    ),
+)

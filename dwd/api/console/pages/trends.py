@@ -1,0 +1,22 @@
+"""A part that draws one gauge from the history of metrics, with a line for each value of a label."""
+
+from __future__ import annotations
+
+from dwd.api.console.graph import Graph, Line, Unit
+from dwd.api.console.history import SPANS, chosen_span, recorded
+from dwd.api.console.page import Part, Values, View
+
+LINES_MAX = 6
+
+
+def trend(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
+    """Returns the part `trend`. Its page reads the variable `span`. Each point is the worst value of its step."""
+
+    async def load(view: View) -> Values:
+        span = chosen_span(view)
+        past = await recorded(view, [{"metric": metric, "read": "max", "by": [by], "combine": combine}], SPANS[span])
+        highest = sorted(past.series(0).items(), key=lambda one: -max(value or 0 for value in one[1]))
+        lines = [Line(label=label, values=values) for label, values in sorted(highest[:LINES_MAX])]
+        return {"graph": Graph(unix_ms=past.unix_ms, lines=lines, unit=unit), "spans": SPANS, "span": span}
+
+    return Part(name="trend", load=load, seconds=15)

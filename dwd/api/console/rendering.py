@@ -1,0 +1,77 @@
+"""Turns templates into HTML. Everything is escaped unless it is Markup, and a name that is not defined is an error.
+
+Templates are compiled and run in a thread: either can take longer than a turn of the event loop should.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from dataclasses import dataclass
+from pathlib import Path
+
+from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from markupsafe import Markup
+
+from dwd.api.console.formats import FILTERS, url, with_query
+from dwd.api.console.options import STATIC
+from dwd.api.console.page import Values
+from dwd.base.escaping import visible_lines
+from dwd.base.redundancy import single_copies
+
+HERE = Path(__file__).parent
+MEDIA_TYPES = {".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StaticFile:
+    """`version` changes with the content, so browsers may keep a file for good."""
+
+    media_type: str
+    content: bytes
+    version: str
+
+
+class Renderer:
+    """Holds the templates and the static files. It reads files when it is made, so make it in a thread."""
+
+    def __init__(self) -> None:
+        static = HERE / "static"
+        found = (path for path in static.rglob("*") if path.suffix in MEDIA_TYPES)
+        self.files = {path.relative_to(static).as_posix(): _read(path) for path in found}
+        self._templates = Environment(
+            loader=FileSystemLoader(HERE / "templates"),
+            autoescape=True,
+            finalize=_shown,
+            undefined=StrictUndefined,
+            trim_blocks=True,
+            lstrip_blocks=True,
+            auto_reload=False,
+        )
+        self._templates.filters.update(FILTERS)
+        self._templates.globals.update(
+            url=url, with_query=with_query, static=self._address, single_copies=single_copies
+        )
+        self._templates.globals["ui"] = self._templates.get_template("ui.html").module
+
+    async def render(self, template: str, macro: str, values: Values, **shared: object) -> Markup:
+        """Calls a macro of a template with `values`. All its macros can read `shared`."""
+        return await asyncio.to_thread(self._render, template, macro, values, shared)
+
+    def _render(self, template: str, macro: str, values: Values, shared: dict[str, object]) -> Markup:
+        rendered: Markup = getattr(self._templates.get_template(template).make_module(shared), macro)(**values)
+        return rendered
+
+    def _address(self, name: str) -> str:
+        return f"{STATIC}{name}?v={self.files[name].version}"
+
+
+def _shown(value: object) -> object:
+    """Escapes invisible characters. A value that a form sends back must stay exact, so it takes the filter `e`."""
+    return visible_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
+
+
+def _read(path: Path) -> StaticFile:
+    content = path.read_bytes()
+    version = hashlib.sha256(content).hexdigest()[:12]
+    return StaticFile(media_type=MEDIA_TYPES[path.suffix], content=content, version=version)

@@ -1,0 +1,45 @@
+"""The Console service, which makes one-time links."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.console.options import SIGN_IN
+from dwd.api.console.sessions import LINK_SECONDS, Links
+from dwd.api.plugins.access import role_name
+from dwd.base.errors import Conflict
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import console_pb2 as pb
+from dwd.pb.admin.v1 import console_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
+    """One a node. It makes no links until a console is there to take them."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._console: tuple[Links, Callable[[], str]] | None = None
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        console_pb2_grpc.add_ConsoleServicer_to_server(self, server)
+
+    def offer(self, links: Links, origin: Callable[[], str]) -> None:
+        """Makes links from now on. `origin` tells where the admin listener is, like "https://n1.example:7490"."""
+        self._console = links, origin
+
+    async def CreateLink(self, request: pb.CreateLinkRequest, context: Context) -> pb.SignInLink:
+        if self._console is None:
+            hint = "set [console] enabled in its settings file, and restart it"
+            raise Conflict("console.disabled", "the console is switched off on this node", hint=hint)
+        (links, origin), peer = self._console, peer_of(context)
+        role = self._context.role_of(peer)
+        # The code stands in the fragment, which browsers send to nobody: no proxy logs it, and no preview uses it up.
+        path = f"{SIGN_IN}#{links.make(peer)}"
+        return pb.SignInLink(origin=origin(), path=path, seconds=LINK_SECONDS, role=role_name(role))

@@ -1,0 +1,157 @@
+"""Sessions and one-time links. Both live in the memory of one node, which keeps only digests of their secrets.
+
+Invariants: a session that has ended never works again; a link works once; nothing here waits.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
+from dwd.base.units import DAY_SECONDS
+from dwd.meta.core.control.rows import Role
+from dwd.net.pki.peers import Peer
+
+SESSIONS_MAX = 256
+SESSIONS_PER_PERSON_MAX = 16
+"""One more ends that person's least used session, so nobody can end the sessions of others."""
+LIFE_SECONDS = DAY_SECONDS
+"""A session ends after this time however much it is used."""
+LINKS_MAX = 256
+LINKS_PER_PERSON_MAX = 16
+LINK_SECONDS = 120
+SECRET_BYTES = 32
+SIGN_IN_AGAIN = "sign in again: `dwctl console` makes a link"
+SIGNED_OUT = "you signed out"
+_log = structlog.get_logger("dwd.console")
+
+RoleOf = Callable[[Peer], Role]
+"""Tells what somebody may do now. Raises PermissionDenied for one who was revoked."""
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class Session:
+    """One browser that has signed in. `began` and `used` are monotonic seconds."""
+
+    peer: Peer
+    name: str
+    digest: bytes = field(repr=False)
+    csrf_token: str = field(repr=False)
+    began: float
+    used: float
+    ended: str = ""
+    """Why it is over, as the end of the sentence "The session ended because ..."."""
+
+
+class Sessions:
+    """The sessions of one node."""
+
+    def __init__(self, clock: Clock, role_of: RoleOf, idle_seconds: Callable[[], float]) -> None:
+        self._clock = clock
+        self._role_of = role_of
+        self._idle_seconds = idle_seconds
+        self._open: dict[bytes, Session] = {}
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def begin(self, peer: Peer, name: str) -> str:
+        """Opens a session and returns the secret for its cookie. Raises Busy and PermissionDenied."""
+        _ = self._role_of(peer)
+        for session in list(self._open.values()):
+            _ = self._standing(session)
+        own = [one for one in self._open.values() if str(one.peer) == str(peer)]
+        if len(own) >= SESSIONS_PER_PERSON_MAX:
+            self.end(min(own, key=lambda one: one.used), "you signed in too often elsewhere")
+        if len(self._open) >= SESSIONS_MAX:
+            raise Busy("console.sessions", f"this node has {SESSIONS_MAX} sessions", hint="use another node's console")
+        secret, now = secrets.token_urlsafe(SECRET_BYTES), self._clock.monotonic()
+        token = secrets.token_urlsafe(SECRET_BYTES)
+        session = Session(peer=peer, name=name, digest=_digest(secret), csrf_token=token, began=now, used=now)
+        self._open[session.digest] = session
+        _log.info("console session began", who=str(peer))
+        return secret
+
+    def find(self, secret: str) -> Session | None:
+        """Returns the session of a cookie, if it is in force. This does not count as using it."""
+        session = self._open.get(_digest(secret))
+        return session if session is not None and self._standing(session) is not None else None
+
+    def role(self, session: Session) -> Role:
+        """Tells what the session may do now. Raises Unauthenticated once it has ended."""
+        role = self._standing(session)
+        if role is None:
+            raise Unauthenticated("console.ended", f"the session ended because {session.ended}", hint=SIGN_IN_AGAIN)
+        return role
+
+    def require_right(self, session: Session) -> None:
+        """Judges a download under way, which may outlast an idle session. Raises Unauthenticated, PermissionDenied."""
+        if session.ended == SIGNED_OUT or self._clock.unix_ms() >= session.peer.expires_unix_ms:
+            _ = self.role(session)
+        _ = self._role_of(session.peer)
+
+    def touch(self, session: Session) -> None:
+        """Notes that a person did something."""
+        session.used = self._clock.monotonic()
+
+    def end(self, session: Session, why: str) -> None:
+        session.ended = why
+        if self._open.pop(session.digest, None) is not None:
+            _log.info("console session ended", who=str(session.peer), why=why)
+
+    def _standing(self, session: Session) -> Role | None:
+        """Returns the role of a session that is in force, and ends one that is not."""
+        now = self._clock.monotonic()
+        if session.ended:
+            return None
+        if now - session.used >= self._idle_seconds():
+            self.end(session, "it was not used for a while")
+        elif now - session.began >= LIFE_SECONDS:
+            self.end(session, "it was a day old")
+        elif self._clock.unix_ms() >= session.peer.expires_unix_ms:
+            self.end(session, "its certificate or token expired")
+        else:
+            try:
+                return self._role_of(session.peer)
+            except PermissionDenied:
+                self.end(session, "its operator or token was revoked")
+        return None
+
+
+class Links:
+    """The one-time links that this node has made and nobody has used yet."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._open: dict[bytes, tuple[Peer, float]] = {}
+
+    def make(self, peer: Peer) -> str:
+        """Returns the code of a link that signs `peer` in. Raises Busy."""
+        now = self._clock.monotonic()
+        self._open = {digest: link for digest, link in self._open.items() if link[1] > now}
+        own = [digest for digest, (maker, _) in self._open.items() if str(maker) == str(peer)]
+        if len(own) >= LINKS_PER_PERSON_MAX:
+            del self._open[own[0]]
+        if len(self._open) >= LINKS_MAX:
+            raise Busy("console.links", f"{LINKS_MAX} links are waiting to be used", hint="try again in two minutes")
+        code = secrets.token_urlsafe(SECRET_BYTES)
+        self._open[_digest(code)] = peer, now + LINK_SECONDS
+        return code
+
+    def redeem(self, code: str) -> Peer:
+        """Uses a link up and tells who made it. Raises Unauthenticated."""
+        link = self._open.pop(_digest(code), None)
+        if link is None or link[1] <= self._clock.monotonic():
+            message = "this link was used already, has expired, or is another node's"
+            raise Unauthenticated("console.bad_link", message, hint="`dwctl console` makes a new one")
+        return link[0]
+
+
+def _digest(secret: str) -> bytes:
+    return hashlib.sha256(secret.encode(errors="replace")).digest()

@@ -1,0 +1,294 @@
+"""Answers the requests of browsers.
+
+A request is judged in this order: its Host, its way here, its origin, its session, and its CSRF token unless it only
+reads. Invariant: without a session there are only the static files and the sign-in page.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+
+import structlog
+
+from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.console import browsers
+from dwd.api.console.context import ConsoleContext
+from dwd.api.console.formats import sentence, with_query
+from dwd.api.console.frame import CLUSTER, FRAME, Frame, loaded, presentable
+from dwd.api.console.live import Live
+from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
+from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
+from dwd.api.console.rendering import Renderer
+from dwd.api.console.rpc.api import Api
+from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
+from dwd.api.console.sign_in import SignIn
+from dwd.api.rest.core.problems import problem_of
+from dwd.api.rest.core.routing import Route, Template
+from dwd.api.rest.mounts import MountRequest
+from dwd.api.s3.core.head import parse_query
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.middleware import run_request
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from dwd.base.units import KIB
+from dwd.net.keys.api_tokens import id_of
+from dwd.net.middleware.request import Effect, Request
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability.refusals import Refusals
+
+FORM_BYTES_MAX = 64 * KIB
+FORM_SECONDS = 10.0
+VISIT = "Visit"
+HTML = "text/html; charset=utf-8"
+_OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
+_Chunks = AsyncGenerator[Buffer | list[Buffer], None]
+_log = structlog.get_logger("dwd.console")
+
+
+class Site:
+    """The console of one node. It reads its files when it is made, so make it in a thread."""
+
+    def __init__(self, context: ConsoleContext, pages: Sequence[Page]) -> None:
+        self._options = context.options
+        self._clock = context.clock
+        self._renderer = Renderer()
+        self._frame = Frame(self._renderer, pages)
+        self._middleware, self._role_of = context.middleware, context.role_of
+        self._api = Api(context.servicers, context.ensure_fresh, context.clock, context.middleware)
+        self._sign_in = SignIn(context.links, context.tokens, context.clock)
+        self._refusals = Refusals("console")
+        self.sessions = Sessions(
+            context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
+        )
+        self.live = Live(self._frame.part, self.sessions, context.clock)
+        targets: list[tuple[str, Page | TransferRoute]] = [(door.method, door) for page in pages for door in page.doors]
+        targets += [(method, page) for page in pages for method in ("GET", "POST")]
+        self._routes = [Route(method=method, template=Template(one.path), target=one) for method, one in targets]
+
+    async def answer(self, visit: MountRequest) -> Reply:
+        """Answers any request. Every answer carries the headers that protect the browser."""
+        session = self._session_of(visit)
+        try:
+            self._admit(visit)
+            reply = await self._route(visit, session)
+        except Exception as error:  # noqa: BLE001 - whatever it is, this person gets a page that says so
+            reply = await self._refuse(visit, session, presentable(error))
+        return replace(reply, headers={**browsers.HEADERS, **reply.headers})
+
+    async def close(self) -> None:
+        await self.live.close()
+
+    def _session_of(self, visit: MountRequest) -> Session | None:
+        """Two cookies in force mean that another port of this host has planted one, so neither counts."""
+        sent = browsers.cookies(visit.head.headers, browsers.cookie_name(self._options, secure=visit.secure))
+        found = {session for session in map(self.sessions.find, sent) if session is not None}
+        return found.pop() if len(found) == 1 else None
+
+    def _admit(self, visit: MountRequest) -> None:
+        try:
+            self._require_safe_way(visit)
+        except DwError as error:
+            self._middleware.refuse(visit.request.next(VISIT, Effect.LOOK), error)
+            raise
+
+    def _require_safe_way(self, visit: MountRequest) -> None:
+        headers = visit.head.headers
+        browsers.require_host(headers.get("host", ""), self._options, secure=visit.secure)
+        if not visit.private and not visit.head.raw_path.startswith(STATIC):
+            hint = "set [tls] admin_certificate, or [rest] tls_proxy behind a proxy, or come through an SSH tunnel"
+            raise PermissionDenied("console.tls_needed", "others could read this plain HTTP connection", hint=hint)
+        browsers.require_origin(visit.head.method, headers, secure=visit.secure)
+
+    async def _route(self, visit: MountRequest, session: Session | None) -> Reply:
+        head = visit.head
+        path, reads = head.raw_path.removesuffix("/"), head.method in {"GET", "HEAD"}
+        if reads and path.startswith(STATIC):
+            return self._static(path.removeprefix(STATIC))
+        if path == SIGN_IN:
+            return _html(await self._frame.sign_in(_own(head.query))) if reads else await self._begin(visit, session)
+        if session is None:
+            raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
+        visit.record.caller = str(session.peer)
+        await self._check(visit, session, reads=reads)
+        if path == LIVE and reads:
+            return await self._stream(visit, session, head.query.get("page", ""))
+        if path == SIGN_OUT and not reads:
+            self._end(session, SIGNED_OUT)
+            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(visit, "")})
+        self.sessions.touch(session)
+        target, view = self._find(visit, session, "GET" if reads else head.method, path, head.query)
+        if isinstance(target, TransferRoute):
+            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=visit.body), session)
+        return await self._show(target, view, session) if reads else await self._act(target, view, visit)
+
+    async def _check(self, visit: MountRequest, session: Session, *, reads: bool) -> None:
+        """Takes the visit itself through the seam. The calls that it leads to are requests of their own."""
+        identify(visit.request, session.peer, self.sessions.role(session))
+        action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(visit.head.raw_path.removesuffix("/"), VISIT)
+        request = visit.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
+
+        async def work() -> Reply:
+            if not reads:
+                browsers.require_token(visit.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
+            if request.effect is Effect.LOOK:  # nobody is kept from signing out
+                await self._middleware.screen(request)
+                await self._middleware.admit(request)
+            return Reply()
+
+        _ = await run_request(self._middleware, request, work())
+
+    def _find(
+        self, visit: MountRequest, session: Session, method: str, path: str, query: Mapping[str, str]
+    ) -> tuple[Page | TransferRoute, View]:
+        for route in self._routes:
+            if route.method == method and (variables := route.template.match(path)) is not None:
+                asked = {name: query[name] for name in route.target.query if query.get(name)}
+                return route.target, self._view(visit.request, session, path, asked | variables)
+        raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
+
+    def _view(self, visit: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+        role, api = self.sessions.role(session), self._api.during(visit)
+        return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
+
+    def _static(self, name: str) -> Reply:
+        if (file := self._renderer.files.get(name)) is None:
+            raise NotFound("console.no_page", "there is no such file", hint="load the page again")
+        headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
+        return Reply(headers=headers, body=file.content)
+
+    async def _begin(self, visit: MountRequest, before: Session | None) -> Reply:
+        form = await _form(visit)
+        request = visit.request.next("SignIn", Effect.SIGN_IN)
+        request.credential = id_of(form["key"].strip()) or ""
+
+        async def work() -> Reply:
+            await self._middleware.screen(request)
+            peer, name = await self._sign_in.identify(form, request.address)
+            identify(request, peer, self._role_of(peer))
+            await self._middleware.admit(request)
+            secret = self.sessions.begin(peer, name)
+            return Reply(status=303, headers={"Location": _own(form), **self._cookie(visit, secret)})
+
+        try:
+            reply = await run_request(self._middleware, request, work())
+        except DwError as error:
+            self._refusals.note(error, caller=request.address, request=request.id)
+            return _failed(visit, error, await self._frame.sign_in(_own(form), error))
+        if before is not None:
+            self._end(before, "this browser signed in anew")
+        return reply
+
+    def _end(self, session: Session, why: str) -> None:
+        self.sessions.end(session, why)
+        self.live.stir()
+
+    def _cookie(self, visit: MountRequest, secret: str) -> dict[str, str]:
+        name = browsers.cookie_name(self._options, secure=visit.secure)
+        return browsers.set_cookie(name, secret, secure=visit.secure)
+
+    async def _show(self, page: Page, view: View, session: Session) -> Reply:
+        values = await loaded(page.load(view)) if page.load is not None else {}
+        parts = _parts(page)
+        rendered = await asyncio.gather(*(self.live.first(owner, part, view) for owner, part in parts))
+        by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
+        return _html(await self._frame.page(page, view, session, values, by_name))
+
+    async def _stream(self, visit: MountRequest, session: Session, address: str) -> Reply:
+        path, _, query = address.partition("?")
+        page, view = self._find(visit, session, "GET", path, dict(reversed(parse_query(query))))
+        if isinstance(page, TransferRoute):
+            raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
+        events = self.live.events(session, view, _parts(page))
+        await anext(events)
+        return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
+
+    async def _act(self, page: Page, view: View, visit: MountRequest) -> Reply:
+        form = await _form(visit)
+        if (action := page.actions.get(form["action"])) is None:
+            raise InvalidArgument("console.no_action", "this page has no such action", hint="load it again")
+        try:
+            done = await action(view, form)
+        finally:  # an action that failed may have changed something too
+            self._changed()
+        _log.info("console action", who=str(view.peer), page=view.path, action=form["action"])
+        answer = {"message": done.message, "go_to": done.go_to}
+        return Reply(headers={"Content-Type": "application/json"}, body=json.dumps(answer).encode())
+
+    async def _transfer(self, door: TransferRoute, transfer: Transfer, session: Session) -> Reply:
+        reply = await door.handle(transfer)
+        if reply.stream is not None:
+            stream = self._while_allowed(reply.stream, session)
+            _ = await anext(stream)
+            reply = replace(reply, stream=stream)
+        if door.method != "GET":
+            self._changed()
+        return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
+
+    async def _while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
+        """Yields an empty piece first. From then on, closing it closes `chunks`."""
+        async with aclosing(chunks):
+            yield b""
+            async for chunk in chunks:
+                self.sessions.require_right(session)
+                yield chunk
+
+    def _changed(self) -> None:
+        self._api.forget()
+        self.live.refresh()
+
+    async def _refuse(self, visit: MountRequest, session: Session | None, error: DwError) -> Reply:
+        """Scripts get the failure as JSON, and people as a page."""
+        head = visit.head
+        if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
+            message = " ".join(filter(None, map(sentence, (error.message, error.hint))))
+            return _failed(visit, error, json.dumps({"message": message, "code": error.code}), "application/json")
+        if isinstance(error, Unauthenticated):
+            asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
+            return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
+        trusted = session is not None and not session.ended and visit.record.caller
+        viewer = (
+            (session, self._view(visit.request, session, head.raw_path, {}))
+            if trusted and session is not None
+            else None
+        )
+        title = problem_of(error, "", for_operator=True).title
+        return _failed(visit, error, await self._frame.error(error, title, viewer))
+
+
+def _parts(page: Page) -> list[tuple[Page, Part]]:
+    return [(FRAME, CLUSTER), *((page, part) for part in page.parts)]
+
+
+def _own(fields: Mapping[str, str]) -> str:
+    """Returns where to go after signing in, which is never outside of the console."""
+    wanted = fields.get("next", "")
+    return wanted if _OWN_ADDRESS.fullmatch(wanted) else ROOT
+
+
+def _html(page: str) -> Reply:
+    return Reply(headers={"Content-Type": HTML}, body=page.encode(errors="replace"))
+
+
+def _failed(visit: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
+    visit.record.error = error.code
+    problem = problem_of(error, visit.record.request_id, for_operator=True)
+    headers = {**problem.headers(), "Content-Type": media_type}
+    return Reply(status=problem.status, headers=headers, body=body.encode(errors="replace"))
+
+
+async def _form(visit: MountRequest) -> Arguments:
+    """Reads the fields of a form. Raises InvalidArgument."""
+    data = bytearray()
+    try:
+        async with asyncio.timeout(FORM_SECONDS):
+            while len(data) <= FORM_BYTES_MAX and (piece := await visit.body.read()):
+                data += piece
+    except TimeoutError:
+        raise InvalidArgument("rest.request_timeout", "the form came too slowly") from None
+    if len(data) > FORM_BYTES_MAX:
+        raise InvalidArgument("rest.body_too_large", f"a form has at most {FORM_BYTES_MAX} bytes")
+    return Arguments(reversed(parse_query(data.decode(errors="replace"))))

@@ -1,0 +1,85 @@
+"""GET /api/v1/blobs/{bucket}: the blobs of a bucket, a page at a time."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import Field
+
+from dwd.api.rest.blobs.metadata import BUCKET, EXAMPLE, LIST_PATH, TAG, Blob, blob_of
+from dwd.api.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
+from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Exchange, json_reply
+from dwd.api.s3.core.documents import decode_token, encode_token
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import InvalidArgument
+from dwd.base.limits import LIST_PAGE_MAX
+from dwd.objects.access.token_scopes import Need, roles_for
+from dwd.objects.values import ListRequest
+
+
+class ListQuery(Query):
+    prefix: Annotated[str, Field(max_length=1_024, examples=["2026/"])] = ""
+    """Only keys that begin with this."""
+    delimiter: Annotated[str, Field(max_length=1_024, examples=["/"])] = ""
+    """Put keys that go on behind this text together as one prefix, as folders do."""
+    limit: Annotated[int, Field(ge=1, le=LIST_PAGE_MAX, examples=[100]), DIGITS] = LIST_PAGE_MAX
+    """How many blobs and prefixes at most."""
+    cursor: Annotated[str, Field(max_length=4_096)] = ""
+    """Where the page before ended: its `next`."""
+
+
+class BlobPage(Document):
+    """Blobs and prefixes, each in the order of their UTF-8 bytes."""
+
+    blobs: list[Blob]
+    prefixes: list[str]
+    next: str | None
+    """The `cursor` of the next page; null: this is the last."""
+
+
+OPERATION = Operation(
+    name="list_blobs",
+    method="GET",
+    path=Template(LIST_PATH),
+    tag=TAG,
+    summary="List the blobs of a bucket",
+    parameters=(BUCKET, *query_parameters(ListQuery)),
+    answers={
+        200: Answer("A page.", json_content(BlobPage, {"blobs": [EXAMPLE], "prefixes": ["2026/summer/"], "next": None}))
+    },
+    roles=roles_for(Need.LOOK),
+    schemas=schemas_of(BlobPage),
+)
+
+
+async def handle(exchange: Exchange) -> Reply:
+    head, query = exchange.head, ListQuery.read(exchange.head.pairs)
+    exchange.require(Need.LOOK, head.bucket, query.prefix)
+    wanted = ListRequest(
+        bucket=head.bucket,
+        prefix=query.prefix,
+        delimiter=query.delimiter,
+        after=_after(query.cursor),
+        limit=query.limit,
+    )
+    page = await exchange.objects.list(exchange.caller, wanted, deadline=exchange.deadline())
+    found = BlobPage(
+        blobs=[blob_of(info) for info in page.objects],
+        prefixes=list(page.prefixes),
+        next=encode_token(page.next_after) if page.truncated else None,
+    )
+    return json_reply(found.model_dump())
+
+
+def _after(cursor: str) -> str:
+    """Raises InvalidArgument rest.bad_cursor."""
+    if not cursor:
+        return ""
+    try:
+        return decode_token(cursor)
+    except InvalidArgument:
+        raise InvalidArgument(
+            "rest.bad_cursor", "the cursor is not one of this API", hint="give `next` of the page before as it was"
+        ) from None

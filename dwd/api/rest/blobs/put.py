@@ -1,0 +1,76 @@
+"""PUT /api/v1/blobs/{bucket}/{key}: store a blob, streamed as it comes."""
+
+from __future__ import annotations
+
+from dwd.api.rest.blobs.metadata import (
+    BLOB_PATH,
+    BUCKET,
+    CONTENT_DIGEST,
+    EXAMPLE,
+    IDEMPOTENCY_KEY,
+    IF_MATCH,
+    IF_NONE_MATCH,
+    KEY,
+    TAG,
+    Blob,
+    blob_of,
+    stored_headers,
+    version_header,
+)
+from dwd.api.rest.core.models import json_content, schemas_of
+from dwd.api.rest.core.operations import BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Exchange, json_reply
+from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.exchange import Reply
+from dwd.objects.access.token_scopes import Need, roles_for
+
+_TOLD = {"ETag": "Of what was stored.", "X-Version": "The new version's name, where the bucket keeps them."}
+OPERATION = Operation(
+    name="put_blob",
+    method="PUT",
+    path=Template(BLOB_PATH),
+    tag=TAG,
+    summary="Store a blob",
+    description="At most 5 GiB in one request. Content-Type, Cache-Control, Content-Disposition, Content-Encoding, "
+    "Content-Language and Expires are kept, and every `X-Meta-NAME` header (2 KiB together); reading the blob gives "
+    "them back.",
+    parameters=(
+        BUCKET,
+        KEY,
+        IF_MATCH,
+        IF_NONE_MATCH,
+        IDEMPOTENCY_KEY,
+        CONTENT_DIGEST,
+        Parameter(
+            name="X-Meta-Colour", place=Location.HEADER, description="Metadata under a name of yours.", example="red"
+        ),
+    ),
+    body=Content(media_type=OCTETS, schema=BYTES),
+    answers={
+        200: Answer("It replaced a blob.", json_content(Blob, EXAMPLE), _TOLD),
+        201: Answer("It is new.", json_content(Blob, EXAMPLE), _TOLD),
+    },
+    roles=roles_for(Need.WRITE),
+    schemas=schemas_of(Blob),
+)
+
+
+async def handle(exchange: Exchange) -> Reply:
+    head = exchange.head
+    exchange.require(Need.WRITE, head.bucket, head.key)
+    idempotency_key = exchange.idempotency_key()
+    body = exchange.body()
+    info = await exchange.objects.put(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        body,
+        headers=stored_headers(head.headers),
+        precondition=write_precondition(head.headers),
+        idempotency_key=idempotency_key,
+        deadline=exchange.deadline(body.bytes_max),
+    )
+    exchange.request.size, exchange.request.sample = info.size, body.sample
+    headers = {"ETag": f'"{info.etag}"', **version_header(info.version)}
+    return json_reply(blob_of(info).model_dump(), status=200 if info.replaced else 201, headers=headers)

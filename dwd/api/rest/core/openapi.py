@@ -1,0 +1,115 @@
+"""The API's own description, made of what every operation says of itself. Source: OpenAPI 3.1.0."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from dwd.api.rest.core.models import schemas_of
+from dwd.api.rest.core.operations import REFERENCE, TEXT, Answer, Content, Operation, Parameter, Schema
+from dwd.api.rest.core.problems import MEDIA_TYPE, Problem
+
+PATH = "/api/v1/openapi.json"
+_ABOUT = """Objects for applications, and everything that `dwctl` does for operators.
+
+Every request but those of `health` carries a token: `Authorization: Bearer TOKEN`. Operators make them with
+`dwctl token create`. Every answer has an `X-Request-Id`; a failure is a problem document (RFC 9457) whose `code` is
+stable, and whose `next` says what to do."""
+_TAGS = {
+    "blobs": "Objects and their buckets, for applications without an S3 client.",
+    "health": "Probes and metrics of one node; they need no token.",
+}
+_EXAMPLE = {
+    "type": "about:blank",
+    "title": "Not Found",
+    "status": 404,
+    "detail": "no object 'cat.jpg' in bucket 'photos'",
+    "code": "objects.no_such_key",
+    "next": "check the name; the listing above it shows what there is",
+    "retryable": False,
+    "request_id": "3f1c0a9d5e000000001c",
+    "fields": {"bucket": "photos", "key": "cat.jpg"},
+}
+
+
+def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, str]) -> dict[str, object]:
+    """The OpenAPI document; `tags` say what groups of operations are about."""
+    paths: dict[str, dict[str, object]] = {}
+    schemas: dict[str, Schema] = schemas_of(Problem)
+    used = set[str]()
+    for operation in operations:
+        paths.setdefault(operation.path.shown, {})[operation.method.lower()] = _operation(operation)
+        schemas |= operation.schemas
+        used.add(operation.tag)
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "dwd", "version": version, "description": _ABOUT},
+        "tags": [{"name": tag, "description": {**_TAGS, **tags}.get(tag, "")} for tag in sorted(used)],
+        "paths": dict(sorted(paths.items())),
+        "components": {
+            "schemas": dict(sorted(schemas.items())),
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+            "responses": {
+                "Problem": {
+                    "description": "It failed, and why.",
+                    "headers": _headers({"X-Request-Id": "Finds the request in the node's log."}),
+                    "content": {MEDIA_TYPE: {"schema": {"$ref": REFERENCE + "Problem"}, "example": _EXAMPLE}},
+                }
+            },
+        },
+    }
+
+
+def _operation(operation: Operation) -> dict[str, object]:
+    described = operation.description
+    if operation.roles:
+        described += ("\n\n" if described else "") + f"Roles: {', '.join(operation.roles)}."
+    found: dict[str, object] = {
+        "operationId": operation.name,
+        "tags": [operation.tag],
+        "summary": operation.summary,
+        "description": described,
+        "security": [{"token": []}] if operation.roles else [],
+        "responses": {
+            **{str(status): _answer(answer) for status, answer in operation.answers.items()},
+            "4XX": {"$ref": "#/components/responses/Problem"},
+            "5XX": {"$ref": "#/components/responses/Problem"},
+        },
+    }
+    if operation.parameters:
+        found["parameters"] = [_parameter(one) for one in operation.parameters]
+    if operation.body is not None:
+        found["requestBody"] = {"required": operation.body.required, "content": _content(operation.body)}
+    return found
+
+
+def _parameter(parameter: Parameter) -> dict[str, object]:
+    found: dict[str, object] = {
+        "name": parameter.name,
+        "in": parameter.place.value,
+        "required": parameter.required,
+        "description": parameter.description,
+        "schema": parameter.schema,
+    }
+    return found if parameter.example is None else {**found, "example": parameter.example}
+
+
+def _answer(answer: Answer) -> dict[str, object]:
+    found: dict[str, object] = {"description": answer.description}
+    if answer.headers:
+        found["headers"] = _headers(answer.headers)
+    if answer.content is not None:
+        found["content"] = _content(answer.content, *answer.alternatives)
+    return found
+
+
+def _content(*forms: Content) -> dict[str, object]:
+    return {
+        one.media_type: {"schema": one.schema}
+        if one.example is None
+        else {"schema": one.schema, "example": one.example}
+        for one in forms
+    }
+
+
+def _headers(headers: Mapping[str, str]) -> dict[str, object]:
+    return {name: {"description": text, "schema": TEXT} for name, text in headers.items()}

@@ -1,0 +1,107 @@
+"""Describes the REST API's operations, parameters, bodies and responses in OpenAPI's terms.
+
+Schemas are JSON Schema (2020-12), which OpenAPI 3.1 accepts unchanged. Named schemas appear once in `schemas` and
+are referenced elsewhere.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+
+from dwd.api.rest.core.routing import Template
+from dwd.base.errors import InvalidArgument
+
+Schema = Mapping[str, object]
+TEXT: Schema = {"type": "string"}
+BYTES: Schema = {"type": "string", "format": "binary"}
+JSON = "application/json"
+JSON_LINES = "application/jsonl"
+OCTETS = "application/octet-stream"
+REFERENCE = "#/components/schemas/"
+
+
+class Location(Enum):
+    """The part of a request that carries a parameter."""
+
+    PATH = "path"
+    QUERY = "query"
+    HEADER = "header"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Parameter:
+    name: str
+    place: Location
+    schema: Schema = field(default_factory=lambda: TEXT)
+    description: str = ""
+    required: bool = False
+    example: object = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Content:
+    """A body, either way."""
+
+    media_type: str = JSON
+    schema: Schema
+    example: object = None
+    required: bool = True
+    """Of a request: an empty body would not do."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """`headers`: what each tells."""
+
+    description: str
+    content: Content | None = None
+    headers: Mapping[str, str] = field(default_factory=dict)
+    alternatives: tuple[Content, ...] = ()
+    """What comes instead of `content` for another Accept."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Operation:
+    """`name` is unique; `answers` are those that are no problem, by status; `roles` may ask for it, empty: anybody.
+    `without_control`: also where this node's copy of control is too old to go by.
+    """
+
+    name: str
+    method: str
+    path: Template
+    tag: str
+    summary: str
+    description: str = ""
+    parameters: tuple[Parameter, ...] = ()
+    body: Content | None = None
+    answers: Mapping[int, Answer]
+    roles: tuple[str, ...] = ()
+    without_control: bool = False
+    schemas: Mapping[str, Schema] = field(default_factory=dict)
+
+    def check_query(self, pairs: Iterable[tuple[str, str]]) -> None:
+        """Raises InvalidArgument rest.bad_query for a parameter that would be ignored, or is given twice."""
+        known = {one.name: one.schema.get("type") == "array" for one in self.parameters if one.place is Location.QUERY}
+        seen = set[str]()
+        for name, _ in pairs:
+            if name not in known:
+                offered = ", ".join(sorted(known)) or "none"
+                raise InvalidArgument(
+                    "rest.bad_query", f"there is no parameter {name[:64]!r} here", hint=f"there are: {offered}"
+                )
+            if name in seen and not known[name]:
+                raise InvalidArgument("rest.bad_query", f"the parameter {name} is given twice", hint="give it once")
+            seen.add(name)
+
+
+def path_parameter(name: str, description: str, example: str, **limits: object) -> Parameter:
+    return Parameter(
+        name=name,
+        place=Location.PATH,
+        schema={**TEXT, "minLength": 1, **limits},
+        description=description,
+        required=True,
+        example=example,
+    )

@@ -1,0 +1,185 @@
+"""The one table from errors to HTTP statuses of the REST API, and the problem document that callers get.
+
+Look-up is by the error's own code first, then by its class. Every problem says what to do next. Errors from below the
+object API keep their text for operators: an application learns what to do, not which node failed.
+
+Source: RFC 9457 (members, `about:blank`), RFC 9110 section 15 (statuses).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Literal
+
+from dwd.api.rest.core.models import Document
+from dwd.base import errors
+from dwd.base.errors import DwError
+
+MEDIA_TYPE = "application/problem+json"
+RETRY_AFTER_SECONDS = 1
+ASK = "tell the operators of this cluster the request id"
+
+
+@dataclass(frozen=True, slots=True)
+class _Kind:
+    """`told`: what an application is told instead of the error's own words."""
+
+    status: int
+    next: str
+    told: str = ""
+
+
+_AGAIN = "send the request again after the seconds in Retry-After"
+_BY_KIND: tuple[tuple[type[DwError], _Kind], ...] = (
+    (errors.InvalidArgument, _Kind(400, "change the request as `detail` says: the same again cannot succeed")),
+    (errors.Unauthenticated, _Kind(401, "send a token that is in force: `Authorization: Bearer TOKEN`")),
+    (
+        errors.PermissionDenied,
+        _Kind(403, "use a token that may do this; administrators make them: `dwctl token create`"),
+    ),
+    (errors.NotFound, _Kind(404, "check the name; the listing above it shows what there is")),
+    (errors.AlreadyExists, _Kind(409, "choose another name, or use what is there")),
+    (errors.Conflict, _Kind(409, "look at how it is now, then decide anew")),
+    (errors.SafetyRefused, _Kind(409, "put right what `detail` names first")),
+    (errors.Busy, _Kind(503, _AGAIN)),
+    (errors.NoSpace, _Kind(507, ASK, "the storage is full")),
+    (errors.Unavailable, _Kind(503, _AGAIN, "the cluster cannot do this at the moment; nothing was changed")),
+    (errors.DeadlineExceeded, _Kind(503, _AGAIN, "the cluster did not do this in time; nothing was changed")),
+    (
+        errors.OutcomeUnknown,
+        _Kind(
+            504,
+            "look whether it took effect, or send it again with the same Idempotency-Key",
+            "the cluster gave no answer in time; the request may still take effect",
+        ),
+    ),
+    (errors.VersionRefused, _Kind(501, "upgrade the nodes that run an older version")),
+)
+_FAILED = _Kind(500, ASK, "the node failed to answer")
+
+_TOLD_TO_ALL = frozenset(
+    {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
+)
+"""Applications choose their consistency level, so they are told which regions answered."""
+_OF_SQL = "sql."
+"""These errors tell only of the caller's own query."""
+_BY_CODE = {
+    "geo.level_not_offered": 501,
+    "objects.idempotency_key_reused": 422,
+    "objects.precondition_failed": 412,
+    "objects.range_not_satisfiable": 416,
+    "objects.rule_broken": 422,
+    "objects.rule_size": 413,
+    "objects.too_large": 413,
+    "rest.body_too_large": 413,
+    "rest.media_type": 415,
+    "rest.method_not_allowed": 405,
+    "rest.not_acceptable": 406,
+    "rest.request_timeout": 408,
+    "rest.too_many_requests": 429,
+    "security.slowed": 429,
+    "sql.timeout": 422,  # the same query would run out of time again
+    "sql.too_many_failures": 429,
+}
+_TITLES = {
+    400: "Bad Request",
+    401: "Unauthorized",
+    403: "Forbidden",
+    404: "Not Found",
+    405: "Method Not Allowed",
+    406: "Not Acceptable",
+    408: "Request Timeout",
+    409: "Conflict",
+    412: "Precondition Failed",
+    413: "Content Too Large",
+    415: "Unsupported Media Type",
+    416: "Range Not Satisfiable",
+    422: "Unprocessable Content",
+    429: "Too Many Requests",
+    500: "Internal Server Error",
+    501: "Not Implemented",
+    503: "Service Unavailable",
+    504: "Gateway Timeout",
+    507: "Insufficient Storage",
+}
+_SHARED = {
+    "s3.bad_digest": ("rest.digest_mismatch", "the body is not what its digest says"),
+    "s3.content_sha256_mismatch": ("rest.digest_mismatch", "the body is not what its digest says"),
+    "s3.entity_too_large": ("objects.too_large", "one request carries at most 5 GiB"),
+    "s3.incomplete_body": ("rest.incomplete_body", "the body ended before its length, or goes on after it"),
+    "s3.invalid_argument": ("rest.invalid_header", ""),
+    "s3.invalid_digest": ("rest.invalid_digest", "the digest of the body cannot be read"),
+    "s3.invalid_uri": (
+        "rest.bad_target",
+        "the request target cannot be read: it is not UTF-8, or has too many parameters",
+    ),
+    "s3.malformed_xml": ("rest.body_too_large", "the document is too long"),
+    "s3.metadata_too_large": ("objects.metadata_too_large", "the X-Meta headers have too many bytes together"),
+    "s3.not_implemented": ("rest.condition", ""),
+    "s3.request_timeout": ("rest.request_timeout", "the body came too slowly"),
+    "validation.json": ("rest.bad_body", ""),
+}
+"""What the parts that both doors share say in words of theirs, in those of this one. Empty: their text will do."""
+
+
+class Problem(Document):
+    """Why a request failed (RFC 9457)."""
+
+    type: Literal["about:blank"] = "about:blank"
+    """`code` says more."""
+    title: str
+    """The status in words."""
+    status: int
+    detail: str
+    """What went wrong, for people."""
+    code: str
+    """What went wrong, for programs: it does not change."""
+    next: str
+    """What to do about it."""
+    retryable: bool
+    """The same request may succeed later, and does no harm then should this one take effect after all."""
+    request_id: str
+    """Finds the request in the node's log."""
+    fields: dict[str, str | int | float | bool]
+    """Facts that belong to the code."""
+
+    def headers(self) -> dict[str, str]:
+        """What the status wants besides the document."""
+        found = {"Content-Type": MEDIA_TYPE}
+        if self.status in {429, 503}:
+            found["Retry-After"] = str(self.fields.get("retry_after_seconds", RETRY_AFTER_SECONDS))
+        if self.status == 401:
+            found["WWW-Authenticate"] = 'Bearer realm="dwd"'
+        if self.status == 405:
+            found["Allow"] = str(self.fields.get("allow", ""))
+        if self.status == 416 and "size" in self.fields:
+            found["Content-Range"] = f"bytes */{self.fields['size']}"
+        return found
+
+
+def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> Problem:
+    """What the caller is told of `error`. `repeatable`: a request that takes effect twice does what it does once."""
+    code, message = error.code, error.message
+    if code in _SHARED:
+        code, words = _SHARED[code]
+        message = words or message
+    kind = next((found for cause, found in _BY_KIND if isinstance(error, cause)), _FAILED)
+    hidden = bool(kind.told) and not for_operator and code not in _TOLD_TO_ALL and not code.startswith(_OF_SQL)
+    status = _BY_CODE.get(code, kind.status)
+    return Problem(
+        title=_TITLES[status],
+        status=status,
+        code=code,
+        detail=kind.told if hidden else message,
+        next=kind.next if hidden else error.hint or kind.next,
+        retryable=error.retryable and (repeatable or not isinstance(error, errors.OutcomeUnknown)),
+        request_id=request_id,
+        fields={name: value for name, value in error.fields.items() if not hidden or name == "sqlstate"},
+    )
+
+
+def encode(document: Mapping[str, object]) -> bytes:
+    """A JSON document as it is sent."""
+    return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace")

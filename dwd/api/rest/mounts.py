@@ -1,0 +1,42 @@
+"""Lets another package answer all requests below a path of the admin listener, with an authentication of its own."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.api.s3.body import BodySource
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.net.middleware.request import Request
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MountRequest:
+    """One request. The mount writes the caller and the error into `record`."""
+
+    head: RequestHead
+    body: BodySource
+    record: AccessRecord
+    request: Request
+    """It says where the visit comes from. The mount takes it through the seam."""
+    secure: bool
+    """It came over TLS, to this listener or to a proxy in front of it."""
+    private: bool
+    """Nobody on the way could read it."""
+
+
+class Mount(Protocol):
+    """What answers below one path."""
+
+    async def answer(self, visit: MountRequest) -> Reply: ...
+
+    async def close(self) -> None:
+        """Ends the answers that would never end by themselves."""
+        ...
+
+
+def host_name(host: str) -> str:
+    """Returns the name or address in a Host header, without its port."""
+    return (host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]).lower()

@@ -1,0 +1,46 @@
+"""What the REST server may be told, with the defaults of a node."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass, field
+
+from dwd.base.units import KIB, MIB
+from dwd.base.validation.rates import Rate
+from dwd.net.http.limiter import ConnectionLimits
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestOptions:
+    """Times are seconds, sizes bytes."""
+
+    host: str = "127.0.0.1"
+    port: int = 7490
+    """0 takes a free one."""
+    tls: ssl.SSLContext | None = None
+    tls_proxy: bool = False
+    """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
+    public_bucket_metrics: bool = False
+    """/metrics names buckets to other machines too."""
+    gate: ConnectionLimits = field(
+        default_factory=lambda: ConnectionLimits(
+            connections=128, per_address=64, head_seconds=10.0, head_bytes_max=32 * KIB, head_bytes_total=1 * MIB
+        )
+    )
+    requests_max: int = 128
+    """Requests in progress; the next one is told to come again later."""
+    rate: Rate = field(default_factory=lambda: Rate(per_second=500.0, burst=1_000))
+    """Of one caller."""
+    operation_seconds: float = 30.0
+    """For an operation without the bytes that it moves."""
+    transfer_bytes_per_second_min: int = 128 * KIB
+    filling_bytes_max: int = 64 * MIB
+    """Buffers being filled from clients."""
+    step_seconds: float = 15.0
+    """For each further 256 KiB while such a buffer is held."""
+    idle_seconds: float = 60.0
+    """Silence of a client in the middle of a body, in or out, after which the request is given up."""
+
+    def transfer_seconds(self, size: int) -> float:
+        """What a client may take for so many bytes."""
+        return self.operation_seconds + size / self.transfer_bytes_per_second_min

@@ -1,0 +1,178 @@
+"""The admin API's methods as operations: one for each that its `.proto` gives a place with `google.api.http`.
+
+The servicers are those that gRPC serves, and `dwd.api.plugins.access` says who may call what, as there.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from contextlib import aclosing
+from typing import Any
+
+from google.api import annotations_pb2
+from google.protobuf import descriptor_pool, message_factory
+from google.protobuf.descriptor import MethodDescriptor
+from google.protobuf.message import Message
+
+from dwd.api.admin.rpc.middleware.calls import describe, effect_of
+from dwd.api.admin.tokens import operator_role
+from dwd.api.plugins.access import METHODS, require_method, role_name
+from dwd.api.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content, Location, Operation, Parameter, Schema
+from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Endpoint, Exchange, Handler
+from dwd.api.rest.rpc.answers import encoded
+from dwd.api.rest.rpc.examples import EXAMPLES
+from dwd.api.rest.rpc.requests import BODY_BYTES_MAX, read_body, read_path, read_query
+from dwd.api.rest.rpc.schemas import comment, field_schema, reference, schemas
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import DwError
+from dwd.net.middleware.current import serving
+from dwd.net.rpc.guard import calling
+from dwd.runtime.files import Buffer
+from dwd.runtime.turns import in_turns
+
+PACKAGE = "dwd.admin.v1"
+_WORDS = re.compile(r"[A-Z][a-z]*")
+
+
+def admin_endpoints(servicers: Iterable[object]) -> tuple[Endpoint, ...]:
+    """Of all methods of the servicers that have a place in the REST API."""
+    offered = [
+        (method, getattr(servicer, method.name))
+        for servicer in servicers
+        for method in _service(servicer).methods
+        if _rule(method).WhichOneof("pattern") is not None
+    ]
+    # All at once: what stands in a request is described as there, whichever method answers it too.
+    shared = schemas(
+        [method.input_type for method, _ in offered if _rule(method).body],
+        [method.output_type for method, _ in offered],
+    )
+    return tuple(
+        Endpoint(
+            operation=_operation(method, shared),
+            handle=_handler(method, behaviour),
+            effect=effect_of(_short(method)),
+            method=_short(method),
+        )
+        for method, behaviour in offered
+    )
+
+
+def admin_tags(servicers: Iterable[object]) -> dict[str, str]:
+    """What each group of operations is about."""
+    found = [_service(servicer) for servicer in servicers]
+    return {service.name.lower(): comment(service.file.name) for service in found}
+
+
+def _service(servicer: object) -> Any:
+    name = type(servicer).__name__.removesuffix("Servicer")
+    return descriptor_pool.Default().FindServiceByName(f"{PACKAGE}.{name}")
+
+
+def _rule(method: MethodDescriptor) -> Any:
+    """Its place in the REST API, without a pattern where only nodes and dwctl call it."""
+    return method.GetOptions().Extensions[annotations_pb2.http]
+
+
+def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operation:
+    rule = _rule(method)
+    verb = rule.WhichOneof("pattern")
+    template = Template(getattr(rule, verb))
+    request, answer = method.input_type, method.output_type
+    rest = [field for field in request.fields if field.name not in template.variables]
+    placed = [(Location.PATH, request.fields_by_name[name]) for name in template.variables]
+    if not rule.body:
+        placed += [(Location.QUERY, field) for field in rest]
+    document = Content(schema=reference(answer))
+    streamed = Content(media_type=JSON_LINES, schema=TEXT)
+    body = Content(schema=reference(request), example=EXAMPLES.get(method.name), required=False)
+    words = " ".join(_WORDS.findall(method.name)).lower()
+    said = comment(method.full_name)
+    if method.server_streaming:
+        said += f' A line is `{{"result": {answer.name}}}`, or at last `{{"error": Problem}}` where it broke off.'
+    access = METHODS[_full(method)]
+    return Operation(
+        name=words.replace(" ", "_"),
+        method=verb.upper(),
+        path=template,
+        tag=method.containing_service.name.lower(),
+        summary=words.capitalize(),
+        description=said.strip(),
+        parameters=tuple(
+            Parameter(
+                name=field.name,
+                place=place,
+                schema=field_schema(field),
+                description=comment(field.full_name),
+                required=place is Location.PATH,
+            )
+            for place, field in placed
+        ),
+        body=body if rule.body and rest else None,
+        answers={
+            200: Answer(
+                "A line for each change." if method.server_streaming else "Done.",
+                streamed if method.server_streaming else document,
+            )
+        },
+        roles=tuple(sorted(map(role_name, access.roles))),
+        without_control=access.without_control,
+        schemas=shared,
+    )
+
+
+def _full(method: MethodDescriptor) -> str:
+    """As gRPC names it."""
+    return f"/{method.containing_service.full_name}/{method.name}"
+
+
+def _short(method: MethodDescriptor) -> str:
+    return f"{method.containing_service.name}/{method.name}"
+
+
+def _handler(method: MethodDescriptor, behaviour: Callable[[Any, Any], Any]) -> Handler:
+    make, name = message_factory.GetMessageClass(method.input_type), _full(method)
+    has_body = bool(_rule(method).body)
+
+    async def handle(exchange: Exchange) -> Reply:
+        require_method(operator_role(exchange.bearer.role), name)
+        exchange.refuse_idempotency_key()
+        request = make()
+        if has_body:
+            read_body(request, await exchange.json_object(BODY_BYTES_MAX))
+        else:
+            read_query(request, exchange.head.pairs)
+        read_path(request, exchange.variables)
+        describe(exchange.request, request)
+        await exchange.context.middleware.admit(exchange.request)
+        if method.server_streaming:
+            lines = _lines(exchange, behaviour(request, None))
+            with serving(exchange.context.middleware, exchange.request):
+                await anext(lines)
+            return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
+        with calling(exchange.bearer.peer), serving(exchange.context.middleware, exchange.request):
+            answer = await behaviour(request, None)
+        return Reply(headers={"Content-Type": JSON}, body=await in_turns(encoded(answer)))
+
+    return handle
+
+
+async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> AsyncGenerator[Buffer, None]:
+    """An empty piece once the first answer is there, then a line for each. What fails before that is raised."""
+    begun = False
+    with calling(exchange.bearer.peer):
+        async with aclosing(answers):
+            try:
+                async for answer in answers:
+                    if not begun:
+                        begun = True
+                        yield b""
+                    yield b'{"result":' + await in_turns(encoded(answer)) + b"}\n"
+            except DwError as error:
+                if not begun:
+                    raise
+                problem = problem_of(error, exchange.request_id, for_operator=True)
+                yield encode({"error": problem.model_dump()}) + b"\n"

@@ -1,0 +1,108 @@
+"""Answers /metrics, which anybody may ask for as often and as slowly as they like.
+
+Invariants:
+* one text is rendered at a time, and all who asked before it was begun share it;
+* at most SENT_MAX texts are held for readers. One more cuts off the readers of the oldest, so a scrape that never ends
+  neither fills the memory nor keeps Prometheus out;
+* other machines learn no names of buckets, unless the settings allow it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+
+from dwd.api.rest.exchange import Exchange
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import DeadlineExceeded
+from dwd.runtime.observability import increments
+from dwd.runtime.observability.exposition import Form, render
+from dwd.runtime.process_metrics import STANDARD
+from dwd.runtime.turns import in_turns
+
+SENT_MAX = 4
+
+
+@dataclass(slots=True, eq=False)
+class _Text:
+    """`number` counts the renderings. `pieces` is emptied when its readers are cut off."""
+
+    number: int
+    pieces: list[bytes]
+    readers: int = 0
+
+
+class Scrapes:
+    """Owned by one event loop."""
+
+    def __init__(self) -> None:
+        self._turn = asyncio.Lock()
+        self._begun = 0
+        self._waiting = 0
+        self._newest: dict[tuple[Form, bool, bool], _Text] = {}
+        """The last text of each form, encoding and content. It is kept only while somebody waits."""
+        self._sent: list[_Text] = []
+
+    async def answer(self, exchange: Exchange) -> Reply:
+        accepted = _weights(exchange.head.headers.get("accept", ""))
+        plain = accepted.get("text/plain", accepted.get("*/*", 0.0))
+        openmetrics = accepted.get("application/openmetrics-text", 0.0)
+        form = Form.OPENMETRICS if openmetrics > 0 and openmetrics >= plain else Form.PROMETHEUS
+        encodings = _weights(exchange.head.headers.get("accept-encoding", ""))
+        by_bucket = exchange.local or exchange.context.options.public_bucket_metrics
+        return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
+
+    async def reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
+        """Returns a reply that has all that was recorded before this call, also by gateway workers."""
+        text = await self._fresh(form, gzip=gzip, by_bucket=by_bucket)
+        headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
+        if gzip:
+            headers["Content-Encoding"] = "gzip"
+        return Reply(headers=headers, stream=self._read(text), length=sum(map(len, text.pieces)))
+
+    async def _fresh(self, form: Form, *, gzip: bool, by_bucket: bool) -> _Text:
+        stale = self._begun
+        self._waiting += 1
+        try:
+            async with self._turn:
+                text = self._newest.get((form, gzip, by_bucket))
+                if text is None or text.number <= stale or not text.pieces:
+                    self._begun += 1
+                    await increments.gather()
+                    pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
+                    text = self._newest[form, gzip, by_bucket] = _Text(self._begun, pieces)
+                return text
+        finally:
+            self._waiting -= 1
+            if not self._waiting:
+                self._newest.clear()
+
+    async def _read(self, text: _Text) -> AsyncGenerator[bytes, None]:
+        text.readers += 1
+        if text not in self._sent:
+            self._sent.append(text)
+        if len(self._sent) > SENT_MAX:
+            self._sent.pop(0).pieces.clear()
+        try:
+            for index in range(len(text.pieces)):
+                if not text.pieces:
+                    raise DeadlineExceeded("rest.scrape_too_slow", "the scraper reads too slowly")
+                yield text.pieces[index]
+        finally:
+            text.readers -= 1
+            if not text.readers and text in self._sent:
+                self._sent.remove(text)
+
+
+def _weights(header: str) -> dict[str, float]:
+    """Returns the highest weight of each choice in `Accept` or `Accept-Encoding` (RFC 9110, section 12.4.2)."""
+    found: dict[str, float] = {}
+    for choice in header.lower().replace(" ", "").split(","):
+        name, *parameters = choice.split(";")
+        try:
+            weight = next((float(one[2:]) for one in parameters if one.startswith("q=")), 1.0)
+        except ValueError:
+            continue
+        found[name] = max(found.get(name, 0.0), weight)
+    return found

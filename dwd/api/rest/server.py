@@ -1,0 +1,348 @@
+"""The REST listener: probes, metrics and the API.
+
+A request is served in this order: admit (else 503, before a byte of its body is buffered), route, authenticate, look at
+its caller's rate, handle, answer. A client that asked for `100 Continue` gets it when its body is first wanted.
+
+Invariants: every answer carries X-Request-Id; a failure is a problem document; nothing waits for a client longer than
+`idle_seconds`.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Mapping, Sequence
+
+from aiohttp import web
+
+from dwd.api.rest import telemetry
+from dwd.api.rest.authentication import Authenticator
+from dwd.api.rest.blobs.metadata import TAG as BLOBS
+from dwd.api.rest.core.operations import Operation
+from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.routing import Route, Router
+from dwd.api.rest.exchange import Endpoint, Exchange, RestContext
+from dwd.api.rest.mounts import Mount, MountRequest, host_name
+from dwd.api.rest.options import RestOptions
+from dwd.api.rest.principal import Principal
+from dwd.api.s3 import telemetry as gateway_telemetry
+from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.middleware import run_request
+from dwd.api.s3.reply_writer import send
+from dwd.api.s3.service_level import Classes, count_request
+from dwd.api.s3.socket_body import SocketBody
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.admission import Admission
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, Unavailable
+from dwd.base.slo.meter import SloMeter
+from dwd.base.slo.objectives import RequestClass
+from dwd.base.validation.rates import Rates
+from dwd.net.http.drain import drain
+from dwd.net.http.http import HttpLimits, HttpServer, Sender, can_be_kept, joined_headers, sender_of
+from dwd.net.http.limiter import ConnectionLimiter
+from dwd.net.http.listener import Listener
+from dwd.net.http.sockets import is_loopback
+from dwd.net.keys.api_tokens import id_in_header
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Interface, Request
+from dwd.objects.core.names import BUCKET_NAME, KEY
+from dwd.objects.ports import Objects
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.observability import sampling
+from dwd.runtime.observability.refusals import Refusals
+from dwd.runtime.threads import started_pool
+
+HASH_THREADS = 1
+STOP_SECONDS = 2.0
+"""A stop waits no longer for what is not a blob: it may be a stream without an end."""
+ID_HEADER = "X-Request-Id"
+_LIMITS = HttpLimits(header_lines_max=128)
+_CLASSES: Classes = {
+    **dict.fromkeys(("put_blob", "get_blob", "head_blob", "delete_blob"), RequestClass.SMALL),
+    "list_blobs": RequestClass.LIST,
+}
+
+
+class RestServer:
+    """One listener. `start` and `stop` are called once each, on the same event loop."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[Endpoint],
+        objects: Objects,
+        authenticator: Authenticator,
+        clock: Clock,
+        options: RestOptions | None = None,
+        middleware: Middleware | None = None,
+    ) -> None:
+        self._options = options or RestOptions()
+        self._clock = clock
+        self._authenticator = authenticator
+        self._router = Router(
+            Route(method=one.operation.method, template=one.operation.path, target=one) for one in endpoints
+        )
+        self._rates = Rates(self._options.rate)
+        self._context = RestContext(
+            objects=objects,
+            clock=clock,
+            options=self._options,
+            filling=ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received"),
+            executor=started_pool(HASH_THREADS, "dwd-rest-hash"),
+            middleware=middleware or Middleware(),
+        )
+        self._id_prefix = secrets.token_hex(5)
+        self._served = 0
+        self._active = 0
+        self._stopping = False
+        self.meter = SloMeter()
+        """Counts the requests for blobs against the SLOs."""
+        self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
+        self.admission: Callable[[], Admission] = lambda: Admission.OPEN
+        """Says whether the node is failed over. Operators are served all the same."""
+        self.clients: set[str] = set()
+        """The ids of the requests for blobs that are in progress."""
+        self.mounts: dict[str, Mount] = {}
+        """Who answers below each first segment of a path, like "/ui"."""
+        self.port = self._options.port
+        self._gate = ConnectionLimiter("admin", self._options.gate, clock)
+        self._refusals = Refusals("rest")
+        self._http: HttpServer | None = None
+        self._listener: Listener | None = None
+
+    async def start(self) -> int:
+        """Listen; the bound port. Raises Unavailable rest.cannot_listen."""
+        options = self._options
+        self._http = HttpServer(self._serve, self._malformed, _LIMITS, cancels=True)
+        listener = Listener(
+            self._gate, self._http.protocol, host=options.host, port=options.port, clock=self._clock, tls=options.tls
+        )
+        try:
+            self.port = await listener.start()
+        except OSError as error:
+            raise Unavailable(
+                "rest.cannot_listen",
+                f"cannot listen on {options.host}:{options.port} for the REST API: {error.strerror}",
+                hint="is another daemon running? see [listen] admin",
+            ) from error
+        self._listener = listener
+        return self.port
+
+    async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
+        """Drains the connections. Requests for blobs are cut after `grace_seconds`, the others sooner."""
+        self._stopping, began = True, self._clock.monotonic()
+
+        def is_late() -> bool:
+            patience = grace_seconds if self.clients else min(grace_seconds, STOP_SECONDS)
+            return self._clock.monotonic() - began >= patience
+
+        for mount in self.mounts.values():
+            await mount.close()
+        if self._listener is not None and self._http is not None:
+            await drain(self._listener, self._gate, self._http, self._clock, is_late=is_late)
+        if self._context.executor is not None:
+            self._context.executor.shutdown(wait=False, cancel_futures=True)
+
+    async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        started = self._clock.monotonic()
+        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=sender_of(request))
+        headers = joined_headers(request)
+        body = SocketBody(
+            request,
+            expects_continue=headers.get("expect", "").lower() == "100-continue",
+            idle_seconds=self._options.idle_seconds,
+        )
+        self._active += 1
+        try:
+            reply = await self._reply(request, headers, body, record)
+            leaving = self._stopping or self.admission() is not Admission.OPEN
+            close = leaving or body.withheld or body.silent or not can_be_kept(request, headers)
+            record.status = reply.status
+            return await send(
+                request, reply, record, close=close, idle_seconds=self._options.idle_seconds, id_header=ID_HEADER
+            )
+        finally:
+            self._active -= 1
+            self.clients.discard(record.request_id)
+            seconds = self._clock.monotonic() - started
+            telemetry.finished(record, seconds, self._clock)
+            if record.operation in self._of_blobs:
+                record.bytes_in = body.received
+                count_request(self.meter, record, seconds, _CLASSES)
+
+    async def _reply(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> Reply:
+        try:
+            path, query = split_target(request.raw_path)
+            if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
+                return await mount.answer(self._visit(request, headers, body, record))
+            endpoint, variables = self._router.find(request.method, path)
+            record.operation, record.bucket = endpoint.operation.name, variables.get("bucket", "")
+            self._admit(endpoint, record)
+            pairs = parse_query(query)
+            head = RequestHead(
+                method=request.method,
+                raw_path=path,
+                raw_query=query,
+                bucket=record.bucket,
+                key=variables.get("key", ""),
+                pairs=pairs,
+                query=dict(reversed(pairs)),
+                headers=headers,
+            )
+            return await self._call(endpoint, head, variables, body, record)
+        except InvariantViolation as error:
+            return self._failed(error, record)
+        except DwError as error:
+            return self._refuse(error, record)
+        except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
+            return self._failed(error, record)
+
+    async def _call(
+        self,
+        endpoint: Endpoint,
+        head: RequestHead,
+        variables: Mapping[str, str],
+        body: SocketBody,
+        record: AccessRecord,
+    ) -> Reply:
+        operation, middleware = endpoint.operation, self._context.middleware
+        request = self._request(Interface.REST, head, record)
+        request.action, request.effect = endpoint.method or operation.name, endpoint.effect
+        request.key = head.key or (head.query.get("prefix", "") if endpoint.effect is Effect.LIST else "")
+        request.bucket, request.version = head.bucket[:64], head.query.get("version", "")
+        principal: Principal | None = None
+
+        async def work() -> Reply:
+            nonlocal principal
+            if operation.roles:
+                principal = await self._authenticate(operation, head, record.sender, request)
+                record.caller = principal.peer.name
+            operation.check_query(head.pairs)
+            if head.bucket:
+                BUCKET_NAME.check(head.bucket)
+            if head.key:
+                KEY.check(head.key)
+            check_headers(head.headers)
+            if principal is not None and not endpoint.method:
+                await middleware.admit(request)
+            exchange = Exchange(
+                head=head,
+                variables=variables,
+                principal=principal,
+                source=body,
+                context=self._context,
+                request=request,
+                local=principal is None and self._is_local(record.sender, head.headers.get("host", "")),
+            )
+            return await endpoint.handle(exchange)
+
+        try:
+            return await (run_request(middleware, request, work()) if operation.roles else work())
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            for_operator = principal is not None and principal.is_operator
+            return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in head.headers)
+
+    def _request(self, door: Interface, head: RequestHead, record: AccessRecord) -> Request:
+        return Request(
+            door=door,
+            id=record.request_id,
+            address=record.sender.address,
+            tls_version=record.sender.tls_version,
+            proxied=self._options.tls_proxy,
+            headers=head.headers,
+            query=head.query,
+        )
+
+    def _is_local(self, sender: Sender, host: str) -> bool:
+        """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
+        name = host_name(host)
+        return (
+            not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
+        )
+
+    def _visit(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> MountRequest:
+        record.operation = "console"
+        self._require_room()
+        sender = sender_of(request)
+        secure = bool(sender.tls_version) or self._options.tls_proxy
+        head = parse_head(request.method, request.raw_path, headers)
+        private = secure or is_loopback(sender.address)
+        asked = self._request(Interface.CONSOLE, head, record)
+        return MountRequest(head=head, body=body, record=record, request=asked, secure=secure, private=private)
+
+    def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
+        """Probes and metrics are always answered: who looks why a node is busy must not be turned away."""
+        if not endpoint.operation.roles:
+            return
+        if endpoint.operation.tag == BLOBS:
+            if self.admission() is Admission.CLOSED:
+                raise Unavailable("rest.failed_over", "this node is out of service", hint="ask another node")
+            self.clients.add(record.request_id)
+            record.trace = sampling.begin_request(self._clock)
+        self._require_room()
+
+    def _require_room(self) -> None:
+        if self._active > self._options.requests_max:
+            telemetry.limited("requests")
+            raise Busy("rest.busy", f"{self._options.requests_max} requests are in progress on this node")
+
+    async def _authenticate(
+        self, operation: Operation, head: RequestHead, sender: Sender, request: Request
+    ) -> Principal:
+        """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
+        private = bool(sender.tls_version) or self._options.tls_proxy or is_loopback(sender.address)
+        request.credential = id_in_header(head.headers.get("authorization", ""))
+        await self._context.middleware.screen(request)
+        try:
+            principal = await self._authenticator.authenticate(
+                head, sender, private=private, fresh=not operation.without_control
+            )
+        except DwError:
+            self._keep_rate(sender.address, request)
+            raise
+        request.who = principal.who
+        request.role = principal.role.name.lower()
+        self._keep_rate(principal.peer.name, request)
+        return principal
+
+    def _keep_rate(self, caller: str, request: Request) -> None:
+        """Raises Busy rest.too_many_requests."""
+        if error := self._rates.refusal(caller, self._clock.monotonic(), "rest.too_many_requests"):
+            telemetry.limited("rate")
+            request.refused = True
+            raise error
+
+    def _refuse(self, error: DwError, record: AccessRecord, *, for_operator: bool = False, once: bool = False) -> Reply:
+        """`once`: however often the request is sent, it takes effect once."""
+        repeatable = once or record.method != "POST"
+        problem = problem_of(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
+        record.error = error.code
+        self._refusals.note(error, caller=record.caller, request=record.request_id)
+        return Reply(status=problem.status, headers=problem.headers(), body=encode(problem.model_dump()))
+
+    def _failed(self, error: Exception, record: AccessRecord) -> Reply:
+        gateway_telemetry.failed(record.request_id, error)
+        return self._refuse(DwError("rest.failed", "internal error"), record)
+
+    def _malformed(self) -> web.StreamResponse:
+        """Of bytes that are not HTTP, or whose head is over the limits."""
+        record = AccessRecord(request_id=self._next_id(), method="")
+        error = InvalidArgument("rest.bad_http", "the request is not valid HTTP, or its head is too large")
+        reply = self._refuse(error, record)
+        response = web.Response(
+            status=reply.status, body=bytes(reply.body), headers={**reply.headers, ID_HEADER: record.request_id}
+        )
+        response.force_close()
+        record.status = reply.status
+        telemetry.finished(record, 0.0, self._clock)
+        return response
+
+    def _next_id(self) -> str:
+        self._served += 1
+        return f"{self._id_prefix}{self._served:010x}"

@@ -1,0 +1,53 @@
+"""What is counted and logged of every request to the REST API. Tokens never come here, only their ids."""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, exemplar_of
+from dwd.base.clock import Clock
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+_REQUESTS = metrics.counter(
+    "dwd.rest.requests",
+    "REST requests answered",
+    "{request}",
+    labels=("operation", "status"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = metrics.histogram(
+    "dwd.rest.request.duration",
+    "From the head of a request to the end of its answer",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
+_LIMITED = metrics.counter(
+    "dwd.rest.limited",
+    "REST requests told to come again later, by limit",
+    "{request}",
+    labels=("limit",),
+    needed_by=Audience.OWNERS,
+)
+_LOG = structlog.get_logger("dwd.rest")
+
+
+def limited(limit: str) -> None:
+    _LIMITED.add(1, limit=limit)
+
+
+def finished(record: AccessRecord, seconds: float, clock: Clock) -> None:
+    """Counts the request; logs who was refused for what they are, and what the node failed to do."""
+    _REQUESTS.add(1, operation=record.operation, status=record.status)
+    _SECONDS.record(seconds, exemplar_of(record, "rest", seconds, clock), operation=record.operation)
+    if record.error and record.error not in ONLY_COUNTED and (record.status in {401, 403} or record.status >= 500):
+        _LOG.info(
+            "refused" if record.status < 500 else "failed",
+            request_id=record.request_id,
+            caller=record.caller,
+            op=record.operation,
+            status=record.status,
+            error=record.error,
+            ms=round(seconds * 1_000, 2),
+        )

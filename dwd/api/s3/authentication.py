@@ -1,0 +1,151 @@
+"""Who sent a request: the claim in its head, the secret from the node's own copy of control, the signature. Who does
+not sign is nobody in particular, and may do what buckets allow everybody.
+
+Hazard: with `Identity.signing` None there is no key to check chunk signatures with; such a request must not carry them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from dwd.api.s3.core.head import RequestHead, bucket_of_host
+from dwd.api.s3.core.post_policy import read_form_claim, verify_form
+from dwd.api.s3.core.sigv2 import is_query_signed, read_query_claim, verify_query
+from dwd.api.s3.core.sigv4 import is_signed, read_claim, verify
+from dwd.api.s3.core.verification import ChunkSigning
+from dwd.api.s3.options import GatewayOptions
+from dwd.base.clock import Clock
+from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.base.fast_dataclass import fast_dataclass
+from dwd.net.http.http import Sender
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
+from dwd.objects.access.facts import RequestFacts
+from dwd.objects.authentication import Credential, Credentials
+from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, version_2_refusal
+from dwd.objects.values import Caller
+
+
+@fast_dataclass
+class Identity:
+    """A caller whose signature held, or nobody in particular; and what its body must hold to."""
+
+    caller: Caller
+    payload: str
+    signing: ChunkSigning | None
+
+
+class Authenticator:
+    """Verifies SigV4 requests for one region, and those of version 2 where the options allow it."""
+
+    def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions, middleware: Middleware) -> None:
+        self._middleware = middleware
+        self._credentials = credentials
+        self._clock = clock
+        self._region = options.region
+        self._domains = options.domains
+        self._takes_version_2 = options.signature_v2
+        self._keys = SigningKeys()
+
+    async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
+        """Screens the request, and notes in it who sent it. Raises what the screens raise, Unauthenticated,
+        InvalidArgument (malformed), Unavailable (control too old to trust).
+        """
+        now_ms = self._clock.unix_ms()
+        now_seconds = now_ms // 1_000
+        if is_query_signed(head):
+            return await self._version_2(head, sender, now_ms, request)
+        if not is_signed(head):
+            await self._middleware.screen(request)
+            caller = Caller(user="", access_key="", admin=False, facts=_facts(head, sender, now_ms))
+            payload = head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD)
+            return Identity(caller=caller, payload=payload, signing=None)
+        claim = read_claim(head, now_seconds=now_seconds, region=self._region)
+        credential = await self._find(claim.access_key, request)
+        key = self._keys.key(credential.secret, claim.date, claim.region)
+        verify(head, claim, key)
+        _proven(request, credential.caller, presigned=claim.presigned)
+        if claim.presigned and self._credentials.is_revoked(claim.signature):
+            raise PermissionDenied("objects.access_denied", "The link has been revoked.")
+        return Identity(
+            caller=_caller(
+                credential.caller,
+                _facts(
+                    head,
+                    sender,
+                    now_ms,
+                    auth_type="REST-QUERY-STRING" if claim.presigned else "REST-HEADER",
+                    version=ALGORITHM,
+                    signed_at=claim.stamp,
+                ),
+            ),
+            payload=claim.payload,
+            signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
+        )
+
+    async def authenticate_form(self, fields: Mapping[str, str], nobody: Caller, request: Request) -> Caller:
+        """Who signed the policy of an upload form; `nobody`, who sent it, where it is not signed. Raises as
+        `authenticate` does.
+        """
+        claim = read_form_claim(fields)
+        if claim is None:
+            return nobody
+        if not claim.date:
+            self._allow_version_2(request)
+        credential = await self._find(claim.access_key, request)
+        verify_form(claim, fields["policy"], secret=credential.secret)
+        _proven(request, credential.caller, presigned=True)
+        version = ALGORITHM if claim.date else "AWS"
+        return _caller(credential.caller, replace(nobody.facts, auth_type="POST", signature_version=version))
+
+    async def _version_2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
+        self._allow_version_2(request)
+        claim = read_query_claim(head, now_seconds=now_ms // 1_000)
+        credential = await self._find(claim.access_key, request)
+        host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
+        verify_query(head, claim, credential.secret, host_bucket=host_bucket)
+        _proven(request, credential.caller, presigned=True)
+        facts = _facts(head, sender, now_ms, auth_type="REST-QUERY-STRING", version="AWS")
+        return Identity(caller=_caller(credential.caller, facts), payload=claim.payload, signing=None)
+
+    def _allow_version_2(self, request: Request) -> None:
+        """Marks the request, because a check may still refuse version 2 for its bucket."""
+        request.signature_v2 = True
+        if not self._takes_version_2:
+            raise version_2_refusal()
+
+    async def _find(self, access_key: str, request: Request) -> Credential:
+        request.credential, request.who = access_key[:128], ""
+        await self._middleware.screen(request)
+        credential = await self._credentials.find(access_key)
+        if credential is None:
+            raise Unauthenticated(
+                "s3.invalid_access_key",
+                "The AWS Access Key Id you provided does not exist in our records.",
+                a_w_s_access_key_id=access_key[:128],
+            )
+        return credential
+
+
+def _proven(request: Request, caller: Caller, *, presigned: bool) -> None:
+    request.who, request.role, request.presigned = f"user/{caller.user}", "admin" if caller.admin else "user", presigned
+
+
+def _caller(found: Caller, facts: RequestFacts) -> Caller:
+    return Caller(user=found.user, access_key=found.access_key, admin=found.admin, facts=facts)
+
+
+def _facts(
+    head: RequestHead, sender: Sender, now_ms: int, *, auth_type: str = "", version: str = "", signed_at: str = ""
+) -> RequestFacts:
+    return RequestFacts(
+        address=sender.address,
+        tls_version=sender.tls_version,
+        headers=head.headers,
+        query=head.query,
+        unix_ms=now_ms,
+        auth_type=auth_type,
+        signature_version=version,
+        signed_at=signed_at,
+    )

@@ -1,0 +1,196 @@
+"""Lines of access logs, and where a bucket's go. Source: AWS "Amazon S3 server access log format", PutBucketLogging."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from urllib.parse import quote
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.routing import Operation, sub_resource
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.work import Work
+from dwd.objects.s3protocol.signing import ALGORITHM
+from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+KIND = "logging"
+"""The bucket's document that says where its log goes."""
+_NOTHING = "-"
+_SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
+"""Of presigned URLs, in both versions."""
+_SIGNATURES = {ALGORITHM: "SigV4", "AWS": "SigV2"}
+_AUTH_TYPES = {"REST-HEADER": "AuthHeader", "REST-QUERY-STRING": "QueryString"}
+_RESOURCES = {
+    "delete": "MULTI_OBJECT_DELETE",
+    "logging": "LOGGING_STATUS",
+    "object-lock": "OBJECT_LOCK_CONFIGURATION",
+    "ownershipControls": "OWNERSHIP_CONTROLS",
+    "policy": "BUCKETPOLICY",
+    "policyStatus": "POLICY_STATUS",
+    "publicAccessBlock": "PUBLIC_ACCESS_BLOCK",
+    "requestPayment": "REQUEST_PAYMENT",
+    "uploadId": "UPLOAD",
+    "versions": "BUCKETVERSIONS",
+}
+"""Sub-resources whose name in logs is not their own in capitals."""
+_IRREGULAR = {
+    Operation.COPY_OBJECT: "COPY.OBJECT",
+    Operation.POST_OBJECT: "POST.OBJECT",
+    Operation.PREFLIGHT: "OPTIONS.PREFLIGHT",
+    Operation.UPLOAD_PART: "PUT.PART",
+    Operation.UPLOAD_PART_COPY: "COPY.PART",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogTarget:
+    """Log objects are put into `bucket`, under names that begin with `prefix`."""
+
+    bucket: str
+    prefix: str
+    partitioned: bool = False
+    """Whether names also hold the owner, the region, the logged bucket and the day of delivery."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Touched:
+    """An object that a request read or deleted without naming it in its path. It gets a line of its own."""
+
+    operation: str
+    bucket: str
+    key: str
+    version: str
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Access:
+    """What a line tells of a request."""
+
+    bucket: str
+    unix_ms: int
+    address: str
+    requester: str
+    request_id: str
+    operation: str
+    key: str
+    request: str
+    """Method, target and protocol."""
+    status: int
+    error: str
+    sent: int
+    size: int | None
+    """The whole object's bytes, where they are known."""
+    milliseconds: int
+    referer: str
+    agent: str
+    version: str
+    signature_version: str
+    auth_type: str
+    """This and `signature_version` have the values that policies know."""
+    host: str
+    tls_version: str
+
+
+def operation_name(head: RequestHead, operation: Operation) -> str:
+    """Returns AWS's name for it in logs, such as REST.PUT.OBJECT or REST.GET.ACL."""
+    if operation in _IRREGULAR:
+        return f"REST.{_IRREGULAR[operation]}"
+    resource = sub_resource(head)
+    if resource in {"", "partNumber"}:
+        resource = "object" if head.key else "bucket"
+    elif resource == "tagging" and head.key:
+        resource = "object-tagging"
+    return f"REST.{head.method}.{_RESOURCES.get(resource) or resource.upper().replace('-', '_')}"
+
+
+def line(one: Access) -> bytes:
+    """With its end, and without the bucket's owner, who comes first. What is not known is "-", as AWS writes it."""
+    at = datetime.fromtimestamp(one.unix_ms / 1_000, UTC).strftime("[%d/%b/%Y:%H:%M:%S +0000]")
+    fields = [
+        one.bucket,
+        at,
+        one.address,
+        one.requester,
+        one.request_id,
+        one.operation,
+        _escaped(one.key, "/"),
+        _quoted(one.request) if one.request else "",
+        str(one.status),
+        one.error,
+        str(one.sent) if one.sent else "",
+        "" if one.size is None else str(one.size),
+        str(one.milliseconds),
+        "",  # turn-around time
+        _quoted(one.referer) if one.referer else "",
+        _quoted(one.agent) if one.agent else "",
+        _escaped(one.version, ""),
+        "",  # host id
+        _SIGNATURES.get(one.signature_version, ""),
+        "",  # cipher suite
+        _AUTH_TYPES.get(one.auth_type, ""),
+        _escaped(one.host, ":"),
+        f"TLSv{one.tls_version}" if one.tls_version else "",
+        "",  # access point
+        "",  # whether an access control list was needed
+    ]
+    return (" ".join(mask_card_numbers(field or _NOTHING) for field in fields) + "\n").encode()
+
+
+def _quoted(text: str) -> str:
+    """One field whatever it has inside: nothing of a client's can end it, or the line. Signatures are left out: until
+    they expire, who has one may send its request again.
+    """
+    return '"' + _escaped(_SECRET.sub(r"\1=-", text), " !#$%&'()*+,-./:;<=>?@[]^_`{|}~") + '"'
+
+
+def _escaped(text: str, safe: str) -> str:
+    """Whatever bytes the client sent: those that are not UTF-8 came as surrogates."""
+    return quote(text, safe=safe, errors="surrogateescape")
+
+
+def read_target(data: bytes) -> Work[LogTarget | None]:
+    """Of a BucketLoggingStatus; None ends logging. Raises InvalidArgument s3.malformed_xml, s3.not_implemented."""
+    tree = yield from parse_document(data, "BucketLoggingStatus")
+    enabled = children(tree, "LoggingEnabled")
+    if not enabled:
+        return None
+    bucket, prefix = text_of(enabled[0], "TargetBucket"), text_of(enabled[0], "TargetPrefix")
+    if not bucket or prefix is None:
+        raise malformed("LoggingEnabled has a TargetBucket and a TargetPrefix")
+    if children(enabled[0], "TargetGrants"):
+        raise InvalidArgument("s3.not_implemented", "TargetGrants is not offered", parameter="TargetGrants")
+    formats = children(enabled[0], "TargetObjectKeyFormat")
+    partitions = children(formats[0], "PartitionedPrefix") if formats else []
+    if partitions and text_of(partitions[0], "PartitionDateSource") not in {None, "DeliveryTime"}:
+        raise InvalidArgument(
+            "s3.not_implemented", "logs are partitioned by DeliveryTime only", parameter="PartitionDateSource"
+        )
+    return LogTarget(bucket=bucket, prefix=prefix, partitioned=bool(partitions))
+
+
+def target_document(target: LogTarget | None) -> bytes:
+    if target is None:
+        return document("BucketLoggingStatus")
+    content = element("TargetBucket", target.bucket) + element("TargetPrefix", target.prefix)
+    if target.partitioned:
+        source = element("PartitionDateSource", "DeliveryTime")
+        content += f"<TargetObjectKeyFormat><PartitionedPrefix>{source}</PartitionedPrefix></TargetObjectKeyFormat>"
+    return document("BucketLoggingStatus", f"<LoggingEnabled>{content}</LoggingEnabled>")
+
+
+def encode_target(target: LogTarget | None) -> bytes:
+    """As a bucket keeps it; empty for none."""
+    return b"" if target is None else json.dumps(asdict(target)).encode()
+
+
+def decode_target(kept: bytes) -> LogTarget | None:
+    """The inverse of `encode_target`. Raises Corrupt."""
+    try:
+        return LogTarget(**json.loads(kept)) if kept else None
+    except (ValueError, TypeError) as error:
+        raise Corrupt("s3.logging_damaged", "where the bucket's log goes cannot be read") from error

@@ -1,0 +1,121 @@
+"""Access control lists as S3 carries them: the header x-amz-acl, headers x-amz-grant-*, and AccessControlPolicy.
+
+Source: AWS PutBucketAcl, PutObjectAcl, GetObjectAcl.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from dwd.api.s3.core.documents import owner as owner_element
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.base.work import Work
+from dwd.objects.access.acl import GRANTS_MAX, Acl, Canned, Grant, Group, Permission
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.s3protocol.xml_read import Element, children, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+DOCUMENT_BYTES_MAX = 64 * KIB
+_CANNED = "x-amz-acl"
+_GRANTS = {
+    "x-amz-grant-read": Permission.READ,
+    "x-amz-grant-write": Permission.WRITE,
+    "x-amz-grant-read-acp": Permission.READ_ACP,
+    "x-amz-grant-write-acp": Permission.WRITE_ACP,
+    "x-amz-grant-full-control": Permission.FULL_CONTROL,
+}
+_GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*"?([^",]+)"?\s*')
+_XSI = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
+
+
+def read_acl_headers(headers: Mapping[str, str]) -> AclSpec | None:
+    """The list that headers ask for; None where they say nothing. Raises InvalidArgument s3.invalid_argument,
+    s3.invalid_request.
+    """
+    named = headers.get(_CANNED)
+    if named is None and _GRANTS.keys().isdisjoint(headers):
+        return None
+    grants: list[Grant] = []
+    addressed: set[str] = set()
+    for name, permission in _GRANTS.items():
+        for part in headers[name].split(",") if name in headers else ():
+            found = _GRANTEE.fullmatch(part)
+            if found is None or len(grants) == GRANTS_MAX:
+                raise _invalid(name, "Argument format not recognized")
+            grants.append(Grant(_group(found[2]) if found[1] == "uri" else found[2], permission))
+            if found[1] == "emailAddress":
+                addressed.add(found[2])
+    if named is None:
+        return AclSpec(grants=tuple(grants), addressed=frozenset(addressed)) if grants else None
+    if grants:
+        raise InvalidArgument("s3.invalid_request", "Specifying both Canned ACLs and Header Grants is not allowed")
+    try:
+        return AclSpec(canned=Canned(named))
+    except ValueError:
+        raise _invalid(_CANNED, "") from None
+
+
+def read_acl_document(data: bytes) -> Work[AclSpec]:
+    """An AccessControlPolicy. Raises InvalidArgument access.malformed_acl, s3.malformed_xml, s3.invalid_argument."""
+    tree = yield from parse_document(data, "AccessControlPolicy")
+    owners, lists = children(tree, "Owner"), children(tree, "AccessControlList")
+    if len(owners) != 1 or len(lists) != 1:
+        raise _malformed()
+    grants: list[Grant] = []
+    addressed: set[str] = set()
+    for one in children(lists[0], "Grant"):
+        if len(grants) == GRANTS_MAX:
+            raise _malformed()
+        grants.append(_read_grant(one, addressed))
+    return AclSpec(grants=tuple(grants), addressed=frozenset(addressed), owner=(text_of(owners[0], "ID") or "").strip())
+
+
+def acl_document(owner: str, acl: Acl) -> bytes:
+    grants = "".join(
+        f"<Grant>{_grantee(grant.grantee)}{element('Permission', grant.permission.value)}</Grant>" for grant in acl
+    )
+    return document("AccessControlPolicy", owner_element(owner), f"<AccessControlList>{grants}</AccessControlList>")
+
+
+def _grantee(grantee: str | Group) -> str:
+    if isinstance(grantee, Group):
+        return f'<Grantee {_XSI} xsi:type="Group">{element("URI", grantee.value)}</Grantee>'
+    content = element("ID", grantee) + element("DisplayName", grantee)
+    return f'<Grantee {_XSI} xsi:type="CanonicalUser">{content}</Grantee>'
+
+
+def _read_grant(grant: Element, addressed: set[str]) -> Grant:
+    grantees = children(grant, "Grantee")
+    try:
+        permission = Permission((text_of(grant, "Permission") or "").strip())
+    except ValueError:
+        raise _malformed() from None
+    said = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
+    if said.get("ID"):
+        return Grant(said["ID"], permission)
+    if said.get("EmailAddress"):
+        addressed.add(said["EmailAddress"])
+        return Grant(said["EmailAddress"], permission)
+    if said.get("URI"):
+        return Grant(_group(said["URI"]), permission)
+    raise _malformed()
+
+
+def _group(uri: str) -> Group:
+    try:
+        return Group(uri)
+    except ValueError:
+        raise _invalid("uri", "Invalid group uri") from None
+
+
+def _malformed() -> InvalidArgument:
+    return InvalidArgument(
+        "access.malformed_acl",
+        "The XML you provided was not well-formed or did not validate against our published schema",
+    )
+
+
+def _invalid(name: str, message: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_argument", message, argument_name=name)

@@ -1,0 +1,68 @@
+"""Documents on who gets into a bucket: object ownership, the block on public access, the status of its policy.
+
+Source: AWS PutBucketOwnershipControls, PutPublicAccessBlock, GetBucketPolicyStatus.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.base.work import Work
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.public import BLOCK_NAMES, PublicAccessBlock
+from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+DOCUMENT_BYTES_MAX = 16 * KIB
+_BOOLEANS = {"true": True, "false": False}
+_OWNERSHIP = "x-amz-object-ownership"
+
+
+def read_ownership(data: bytes) -> Work[Ownership]:
+    """Raises InvalidArgument s3.malformed_xml."""
+    tree = yield from parse_document(data, "OwnershipControls")
+    rules = children(tree, "Rule")
+    if len(rules) != 1:
+        raise malformed("one Rule")
+    try:
+        return Ownership((text_of(rules[0], "ObjectOwnership") or "").strip())
+    except ValueError:
+        raise malformed("ObjectOwnership is BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter") from None
+
+
+def ownership_of_headers(headers: Mapping[str, str]) -> Ownership | None:
+    """What CreateBucket asks for. Raises InvalidArgument s3.invalid_argument."""
+    named = headers.get(_OWNERSHIP)
+    try:
+        return None if named is None else Ownership(named)
+    except ValueError:
+        raise InvalidArgument(
+            "s3.invalid_argument",
+            f"Invalid {_OWNERSHIP} header: {named[:64] if named else ''}",
+            argument_name=_OWNERSHIP,
+        ) from None
+
+
+def ownership_document(ownership: Ownership) -> bytes:
+    return document("OwnershipControls", f"<Rule>{element('ObjectOwnership', ownership.value)}</Rule>")
+
+
+def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
+    """What is not named is off. Raises InvalidArgument s3.malformed_xml."""
+    tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
+    said = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
+    if not said.keys() <= BLOCK_NAMES.keys() or None in said.values():
+        raise malformed(f"only {', '.join(BLOCK_NAMES)}, each true or false")
+    return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in said.items()})
+
+
+def public_access_block_document(block: PublicAccessBlock) -> bytes:
+    return document(
+        "PublicAccessBlockConfiguration", *(element(name, getattr(block, field)) for name, field in BLOCK_NAMES.items())
+    )
+
+
+def policy_status_document(*, public: bool) -> bytes:
+    return document("PolicyStatus", element("IsPublic", public))

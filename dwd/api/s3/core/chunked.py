@@ -1,0 +1,179 @@
+"""The aws-chunked framing, as a push decoder.
+
+    hex-size [;chunk-signature=HEX] CRLF  data  CRLF     any number of times
+    0        [;chunk-signature=HEX] CRLF                 the last chunk
+    [name:value [LF] CRLF]...  [x-amz-trailer-signature:HEX CRLF]  [CRLF]      trailers, where announced
+
+Invariants: decoding does not depend on how the bytes are cut into `feed` calls; no more than LINE_BYTES_MAX are ever
+held back; data comes out as views of what was fed; one `feed` reads at most CHUNKS_AHEAD chunks, and one more for each
+CHUNK_BYTES_MEAN that it is given.
+Hazard: clients differ on the CRLF that ends the whole; after the last trailer it may be there or not. minio-go
+ends each trailer with LF, and all of them with one CRLF before their signature.
+Source: AWS "Signature calculations: transferring payload in multiple chunks": all chunks but the last have 8 KiB at
+least (InvalidChunkSizeError). Here only the mean counts, and an eighth of that is enough.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+from dwd.api.s3.core.payload import PUT_BYTES_MAX
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_hex
+
+LINE_BYTES_MAX = 4_096
+TRAILERS_MAX = 16
+CHUNK_BYTES_MEAN = 1_024
+CHUNKS_AHEAD = 512
+"""Chunks that may come before their bytes make up for them: any body of up to so many chunks is taken."""
+_CREDIT_MAX = CHUNKS_AHEAD * CHUNK_BYTES_MEAN
+_EMPTY_LINES_MAX = 4
+"""Behind the end. Some clients end a body of trailers with two empty lines."""
+_SIGNATURE = b"chunk-signature="
+
+
+@dataclass(frozen=True, slots=True)
+class ChunkData:
+    """A piece of a chunk's payload."""
+
+    data: memoryview
+
+
+@dataclass(frozen=True, slots=True)
+class ChunkEnd:
+    """A chunk is complete; `signature` is what its header claimed, empty when unsigned."""
+
+    signature: str
+
+
+Event = ChunkData | ChunkEnd
+
+
+class _State(Enum):
+    SIZE = "size"
+    DATA = "data"
+    AFTER_DATA = "after data"
+    TRAILER = "trailer"
+    DONE = "done"
+
+
+class ChunkedDecoder:
+    """Feed it the body; it hands out payload pieces and chunk ends. `trailers` is complete once `finish` returned."""
+
+    def __init__(self, *, signed: bool, trailers: bool) -> None:
+        self.trailers: dict[str, str] = {}
+        self._signed = signed
+        self._with_trailers = trailers
+        self._state = _State.SIZE
+        self._line = bytearray()
+        self._left = 0
+        self._signature = ""
+        self._credit = _CREDIT_MAX
+        self._empty_lines = 0
+        self._after_line_feed = False
+
+    def feed(self, data: bytes) -> list[Event]:
+        """Raises InvalidArgument s3.incomplete_body for a malformed frame, s3.invalid_chunk_size for chunks that are
+        mostly framing.
+        """
+        events: list[Event] = []
+        view = memoryview(data)
+        at, end = 0, len(data)
+        while at < end:
+            if self._state is _State.DATA:
+                take = min(self._left, end - at)
+                self._credit = min(self._credit + take, _CREDIT_MAX)
+                events.append(ChunkData(view[at : at + take]))
+                at += take
+                self._left -= take
+                if self._left == 0:
+                    self._state = _State.AFTER_DATA
+            else:
+                at = self._take_line(data, at, events)
+        return events
+
+    def finish(self) -> None:
+        """The body ended. Raises InvalidArgument s3.incomplete_body when the frame did not."""
+        if self._state is _State.TRAILER and not self._line:
+            self._state = _State.DONE
+        if self._state is not _State.DONE or self._line:
+            raise _broken("the body ends inside a chunk")
+
+    def _take_line(self, data: bytes, at: int, events: list[Event]) -> int:
+        end = min(at + LINE_BYTES_MAX, len(data))
+        stop = data.find(b"\n", at, end)
+        line = data[at : end if stop < 0 else stop]
+        if self._line or stop < 0:
+            self._line += line
+            if len(self._line) > LINE_BYTES_MAX:
+                raise _broken("a line is too long")
+            if stop < 0:
+                return end
+            line = bytes(self._line)
+            self._line.clear()
+        if self._after_line_feed and line == b"\r":
+            self._after_line_feed = False
+        elif line.endswith(b"\r"):
+            self._after_line_feed = False
+            self._line_read(line[:-1], events)
+        elif self._state is _State.TRAILER:
+            self._after_line_feed = True
+            self._read_trailer(line)
+        else:
+            raise _broken("a line does not end in CRLF")
+        return stop + 1
+
+    def _line_read(self, line: bytes, events: list[Event]) -> None:
+        match self._state:
+            case _State.SIZE:
+                self._read_size(line)
+                if self._left:
+                    self._state = _State.DATA
+                else:
+                    events.append(ChunkEnd(self._signature))
+                    self._state = _State.TRAILER
+            case _State.AFTER_DATA:
+                if line:
+                    raise _broken("a chunk is longer than it says")
+                events.append(ChunkEnd(self._signature))
+                self._state = _State.SIZE
+            case _State.TRAILER:
+                if line:
+                    self._read_trailer(line)
+                else:
+                    self._state = _State.DONE
+            case _State.DATA | _State.DONE:
+                self._empty_lines += 1
+                if line or self._empty_lines > _EMPTY_LINES_MAX:
+                    raise _broken("bytes follow the last chunk")
+
+    def _read_size(self, line: bytes) -> None:
+        size, found, extension = line.partition(b";")
+        left = parse_hex(size)
+        if left is None or left > PUT_BYTES_MAX:
+            raise _broken("a chunk size is not a hex number of bytes")
+        self._left = left
+        if left:
+            self._credit -= CHUNK_BYTES_MEAN
+        if self._credit < 0:
+            raise InvalidArgument(
+                "s3.invalid_chunk_size",
+                "Only the last chunk is allowed to have a size less than 8192 bytes",
+                hint=f"make chunks of at least {CHUNK_BYTES_MEAN} bytes in the mean, better of 64 KiB or more",
+            )
+        self._signature = ""
+        if self._signed:
+            if not found or not extension.startswith(_SIGNATURE):
+                raise _broken("a chunk is not signed")
+            self._signature = extension[len(_SIGNATURE) :].decode("ascii", "replace")
+
+    def _read_trailer(self, line: bytes) -> None:
+        name, found, value = line.partition(b":")
+        if not self._with_trailers or not found or len(self.trailers) >= TRAILERS_MAX:
+            raise _broken("a trailer is malformed or was not announced")
+        self.trailers[name.decode("utf-8", "replace").strip().lower()] = value.decode("utf-8", "replace").strip()
+
+
+def _broken(why: str) -> InvalidArgument:
+    return InvalidArgument("s3.incomplete_body", f"The request body is not well-formed aws-chunked data: {why}.")

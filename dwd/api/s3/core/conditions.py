@@ -1,0 +1,136 @@
+"""Preconditions of reads and writes.
+
+The conditions of reads are evaluated here. Those of writes and copies are only parsed here: the state machine
+evaluates them, so that they are atomic.
+
+Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.objects.s3protocol.dates import parse_http_date
+from dwd.objects.values import NO_CONDITION, ObjectInfo, Precondition, Sighting
+
+ETAGS_MAX = 64
+_IF_MODIFIED = "x-amz-if-match-last-modified-time"
+_IF_SIZE = "x-amz-if-match-size"
+
+
+class ReadResult(Enum):
+    PROCEED = "proceed"
+    NOT_MODIFIED = "not modified"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReadConditions:
+    """Of a GET or HEAD; instants in Unix seconds, as finely as HTTP knows them."""
+
+    if_match: tuple[str, ...] = ()
+    if_none_match: tuple[str, ...] = ()
+    modified_since: int | None = None
+    unmodified_since: int | None = None
+
+    def judge(self, info: ObjectInfo) -> ReadResult:
+        """Raises Conflict objects.precondition_failed."""
+        modified = info.modified_unix_ms // 1_000
+        if self.if_match:
+            if not _matches(self.if_match, info.etag):
+                raise _failed("If-Match")
+        elif self.unmodified_since is not None and modified > self.unmodified_since:
+            raise _failed("If-Unmodified-Since")
+        if self.if_none_match:
+            if _matches(self.if_none_match, info.etag):
+                return ReadResult.NOT_MODIFIED
+        elif self.modified_since is not None and modified <= self.modified_since:
+            return ReadResult.NOT_MODIFIED
+        return ReadResult.PROCEED
+
+
+UNCONDITIONAL = ReadConditions()
+
+
+def read_conditions(headers: Mapping[str, str]) -> ReadConditions:
+    if not (
+        "if-match" in headers
+        or "if-none-match" in headers
+        or "if-modified-since" in headers
+        or "if-unmodified-since" in headers
+    ):
+        return UNCONDITIONAL
+    return ReadConditions(
+        if_match=parse_etags(headers.get("if-match", "")),
+        if_none_match=parse_etags(headers.get("if-none-match", "")),
+        modified_since=_date(headers.get("if-modified-since")),
+        unmodified_since=_date(headers.get("if-unmodified-since")),
+    )
+
+
+def write_precondition(headers: Mapping[str, str]) -> Precondition:
+    """Of a PUT, Complete or DELETE; S3 itself takes only * for If-None-Match. Raises InvalidArgument
+    s3.not_implemented for both at once, and for conditions that only deletions know.
+    """
+    match, none_match = headers.get("if-match"), headers.get("if-none-match")
+    if _IF_MODIFIED in headers or _IF_SIZE in headers:
+        raise InvalidArgument("s3.not_implemented", "Only deletions depend on an object's date or size.")
+    if match is None and none_match is None:
+        return NO_CONDITION
+    if match is not None and none_match is not None:
+        raise InvalidArgument("s3.not_implemented", "If-Match and If-None-Match cannot be combined.")
+    return Precondition(if_match=parse_etags(match or ""), if_none_match=parse_etags(none_match or ""))
+
+
+def delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
+    """Returns a DELETE's conditions on a version, or on the object beyond If-Match. Returns None if it has none.
+    Raises InvalidArgument s3.invalid_argument.
+    """
+    modified, size = headers.get(_IF_MODIFIED), headers.get(_IF_SIZE)
+    etag = headers.get("if-match")
+    if modified is None and size is None and not (version and etag):
+        return None
+    return parse_condition(etag, modified, size)
+
+
+def parse_condition(etag: str | None, modified: str | None, size: str | None) -> Sighting:
+    """Parses a condition from the strings that clients send. Raises InvalidArgument s3.invalid_argument."""
+    seconds, count = _date(modified), None if size is None else parse_number(size)
+    if (modified is not None and seconds is None) or (size is not None and count is None):
+        raise InvalidArgument("s3.invalid_argument", "A condition names a size or a date that is none.")
+    return Sighting(etag=None if etag is None else etag.strip().strip('"'), size=count, modified_unix_seconds=seconds)
+
+
+def parse_etags(text: str) -> tuple[str, ...]:
+    """Entity tags of a list, without quotes and weakness. Raises InvalidArgument for more than ETAGS_MAX."""
+    if not text:
+        return ()
+    tags = tuple(part.strip().removeprefix("W/").strip('"') for part in text.split(","))
+    if len(tags) > ETAGS_MAX:
+        raise InvalidArgument("s3.invalid_argument", f"More than {ETAGS_MAX} entity tags.")
+    return tags
+
+
+def date_ms(text: str | None) -> int | None:
+    """Unix milliseconds of an HTTP date, None where there is none."""
+    seconds = _date(text)
+    return None if seconds is None else seconds * 1_000
+
+
+def _date(text: str | None) -> int | None:
+    return None if text is None else parse_http_date(text)
+
+
+def _matches(tags: tuple[str, ...], etag: str) -> bool:
+    return "*" in tags or etag in tags
+
+
+def _failed(condition: str) -> Conflict:
+    return Conflict(
+        "objects.precondition_failed",
+        "At least one of the pre-conditions you specified did not hold",
+        condition=condition,
+    )

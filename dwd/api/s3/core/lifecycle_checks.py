@@ -1,0 +1,117 @@
+"""What AWS asks of lifecycle rules beyond their form: of each one, and of all together.
+
+Source: AWS, "Lifecycle configuration elements", "Supported lifecycle transitions".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import Work
+from dwd.objects.core.lifecycle_actions import CHEAPER
+from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, When
+from dwd.objects.s3protocol.xml_read import malformed
+
+RULES_MAX = 1_000
+ID_CHARACTERS_MAX = 255
+PREFIX_BYTES_MAX = 1_024
+KEPT_MAX = 100
+TAG_KEY_CHARACTERS_MAX = 128
+TAG_VALUE_CHARACTERS_MAX = 256
+
+
+def invalid(argument: str, message: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_argument", message, argument_name=argument)
+
+
+def _request(message: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_request", message)
+
+
+def check_rule(rule: Rule) -> None:
+    """Raises InvalidArgument s3.invalid_argument, s3.invalid_request, s3.malformed_xml."""
+    if len(rule.id) > ID_CHARACTERS_MAX:
+        raise invalid("ID", f"ID length should not exceed allowed limit of {ID_CHARACTERS_MAX}")
+    _check_filter(rule.filter)
+    for action, wanted in (
+        ("AbortIncompleteMultipartUpload", rule.abort_days is not None),
+        ("ExpiredObjectDeleteMarker", bool(rule.sweeps_markers)),
+    ):
+        if wanted and rule.filter.tags:
+            raise _request(f"{action} cannot be specified with Tags.")
+        if wanted and rule.filter.looks_at_content:
+            raise _request(f"{action} cannot be specified with Object Size.")
+    if max(rule.noncurrent_kept, *(move.kept for move in rule.noncurrent_moves), 0) > KEPT_MAX:
+        raise invalid("NewerNoncurrentVersions", f"'NewerNoncurrentVersions' must not exceed {KEPT_MAX}")
+    _check_moves(rule.moves, rule.expires, "Transition")
+    deleted = None if rule.noncurrent_days is None else When(days=rule.noncurrent_days)
+    _check_moves(rule.noncurrent_moves, deleted, "NoncurrentVersionTransition")
+
+
+def check_rules(rules: Sequence[Rule]) -> Work[None]:
+    """Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request."""
+    if not rules:
+        raise malformed("a LifecycleConfiguration has a Rule")
+    if len(rules) > RULES_MAX:
+        raise _request(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
+    if len({rule.id for rule in rules}) != len(rules):
+        raise invalid("ID", "Rule ID must be unique. Found same ID for more than one rule")
+    old = [rule for rule in rules if rule.old_form]
+    if old and len(old) != len(rules):
+        raise _request("Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter.")
+    for action, prefixes in (
+        ("Expiration", _prefixes(rule for rule in old if rule.expires or rule.sweeps_markers)),
+        ("Transition", _prefixes(rule for rule in old if rule.moves)),
+        ("NoncurrentVersionExpiration", _prefixes(rule for rule in old if rule.noncurrent_days)),
+        ("AbortIncompleteMultipartUpload", _prefixes(rule for rule in old if rule.abort_days)),
+    ):
+        yield
+        for shorter, longer in pairwise(prefixes):
+            if longer.startswith(shorter):
+                raise _request(f"Found overlapping prefixes '{shorter}' and '{longer}' for same action type '{action}'")
+
+
+def _prefixes(rules: Iterable[Rule]) -> list[str]:
+    """In order, so that what begins alike stands side by side."""
+    return sorted(rule.filter.prefix or "" for rule in rules)
+
+
+def _check_filter(found: Filter) -> None:
+    if len((found.prefix or "").encode()) > PREFIX_BYTES_MAX:
+        raise _request(f"The maximum size of a prefix is {PREFIX_BYTES_MAX}.")
+    if len({tag.key for tag in found.tags}) != len(found.tags):
+        raise _request("Duplicate Tag Keys are not allowed.")
+    for tag in found.tags:
+        if not 1 <= len(tag.key) <= TAG_KEY_CHARACTERS_MAX:
+            raise _request(f"A Tag's Key must be a length between 1 and {TAG_KEY_CHARACTERS_MAX}.")
+        if len(tag.value) > TAG_VALUE_CHARACTERS_MAX:
+            raise _request(f"A Tag's Value must be a length between 0 and {TAG_VALUE_CHARACTERS_MAX}.")
+    if found.larger_than is not None and found.smaller_than is not None and found.larger_than >= found.smaller_than:
+        raise _request("'ObjectSizeLessThan' has to be a value greater than 'ObjectSizeGreaterThan'.")
+
+
+def _check_moves(moves: Sequence[Move], ends: When | None, action: str) -> None:
+    """Each to a cheaper class, later than the one before it, and before the end."""
+    for move in moves:
+        if move.storage_class not in CHEAPER:
+            raise malformed(f"{action} names no class that objects can move to")
+    if len({move.storage_class for move in moves}) != len(moves):
+        raise _request(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
+    times = [*(move.when for move in sorted(moves, key=lambda one: CHEAPER.index(one.storage_class)))]
+    if ends is not None:
+        times.append(ends)
+    if len({when.days is None for when in times}) > 1:
+        raise _request("Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule")
+    for earlier, later in pairwise(times):
+        if _order(earlier) >= _order(later):
+            unit = "Date" if earlier.days is None else "Days"
+            raise invalid(
+                unit,
+                f"'{unit}' must be greater than '{unit}' of the {action} action that comes before, to a dearer class",
+            )
+
+
+def _order(when: When) -> int:
+    return when.days if when.days is not None else when.unix_ms or 0

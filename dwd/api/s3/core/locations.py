@@ -1,0 +1,61 @@
+"""The URLs that answers send a client to.
+
+Hazard: anybody can send the headers of a proxy. They shape only the answer to that sender, and decide nothing else.
+Source: RFC 7239 (Forwarded); RFC 3986 section 5.2.4 (dot segments); AWS "POST Object".
+"""
+
+from __future__ import annotations
+
+import re
+import string
+from collections.abc import Mapping
+from urllib.parse import quote, urlencode, urlsplit
+
+from dwd.api.s3.core.head import bucket_of_host
+from dwd.objects.s3protocol.encoding import encode
+
+_SCHEMES = ("http", "https")
+_AUTHORITY = re.compile(r"([A-Za-z0-9._-]{1,255}|\[[0-9A-Fa-f:.]{2,45}\])(:[0-9]{1,5})?")
+_DOTS = frozenset({".", ".."})
+
+
+def object_url(headers: Mapping[str, str], bucket: str, key: str, *, domains: tuple[str, ...], tls: bool) -> str:
+    """Returns the object's URL at the address that the client used; only the path where the request names no host."""
+    host = headers.get("host", "")
+    path = object_path("" if bucket_of_host(host, domains) else bucket, key)
+    scheme = _forwarded(headers, "proto").lower()
+    if scheme not in _SCHEMES:
+        scheme = "https" if tls else "http"
+    outer = _forwarded(headers, "host")
+    # A proxy that passes Host on may leave the port out of its own header.
+    if _AUTHORITY.fullmatch(outer) and not host.startswith(outer + ":"):
+        host = outer
+    return f"{scheme}://{host}{path}" if _AUTHORITY.fullmatch(host) else path
+
+
+def object_path(bucket: str, key: str) -> str:
+    """Returns a path that clients and proxies do not shorten. `bucket` is empty where the host names it."""
+    if key in _DOTS:
+        return f"/{bucket}%2F{key}" if bucket else "/" + "%2E" * len(key)
+    is_plain = "//" not in f"/{key}" and _DOTS.isdisjoint(key.split("/"))
+    return "/" + "/".join(filter(None, (bucket, encode(key, keep="/" if is_plain else ""))))
+
+
+def redirect_url(target: str, parameters: Mapping[str, str]) -> str:
+    """Returns the target of a form's redirect with more parameters; empty where it is no URL of the web."""
+    try:
+        url = urlsplit(quote(target.strip(), safe=string.punctuation))
+    except ValueError:
+        return ""
+    if url.scheme not in _SCHEMES or not url.netloc or not target.isprintable():
+        return ""
+    return url._replace(query="&".join(filter(None, (url.query, urlencode(parameters))))).geturl()
+
+
+def _forwarded(headers: Mapping[str, str], name: str) -> str:
+    """Returns what the proxy nearest to the client reports, or nothing."""
+    for pair in headers.get("forwarded", "").partition(",")[0].split(";"):
+        found, _, value = pair.strip().partition("=")
+        if found.lower() == name:
+            return value.strip('"')
+    return headers.get(f"x-forwarded-{name}", "").partition(",")[0].strip()

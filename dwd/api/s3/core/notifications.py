@@ -1,0 +1,92 @@
+"""Notification rules as S3 documents. Source: AWS PutBucketNotificationConfiguration."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.notifications import OFFERED, Rule
+from dwd.base.work import Work
+from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+RULES_MAX = 100
+WEBHOOK = "arn:dwd:webhook:::"
+"""What a destination begins with; the name of a remote follows, and the path of its webhook if that has one."""
+_TARGET = re.compile(rf"{WEBHOOK}[a-zA-Z0-9._-]{{1,63}}(/[!-~]{{0,400}})?")
+_FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFunctionConfiguration": "CloudFunction"}
+
+
+def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
+    """Of a NotificationConfiguration; an empty one ends all. Raises InvalidArgument."""
+    tree = yield from parse_document(data, "NotificationConfiguration")
+    if children(tree, "EventBridgeConfiguration"):
+        raise InvalidArgument("s3.not_implemented", "There is no event bridge here", parameter="EventBridge")
+    rules = [_rule(one, number) for number, one in enumerate(tree.children, start=1)]
+    if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
+        raise malformed(f"at most {RULES_MAX} configurations, each with an Id of its own")
+    return tuple(rules)
+
+
+def _rule(tree: Element, number: int) -> Rule:
+    if tree.name not in _FORMS:
+        raise malformed(f"{tree.name[:64]} is no configuration of notifications")
+    target = text_of(tree, _FORMS[tree.name]) or ""
+    if _TARGET.fullmatch(target) is None:
+        raise InvalidArgument(
+            "s3.invalid_argument",
+            "Unable to validate the following destination configurations",
+            argument_name=target[:128],
+            hint=f"a destination is {WEBHOOK}NAME or {WEBHOOK}NAME/PATH, NAME being a remote of this cluster",
+        )
+    events = tuple(one.text.strip() for one in children(tree, "Event"))
+    unknown = next((event for event in events if event not in OFFERED), None)
+    if unknown is not None or not events:
+        raise InvalidArgument(
+            "s3.invalid_argument", f"The event is not offered: {(unknown or '')[:64]}", argument_name="Event"
+        )
+    filters = list(_ends(tree))
+    ends = dict(filters)
+    if len(ends) < len(filters):
+        raise InvalidArgument(
+            "s3.invalid_argument", "A filter has at most one prefix and one suffix", argument_name="FilterRule"
+        )
+    return Rule(
+        rule_id=(text_of(tree, "Id") or f"rule-{number}")[:255],
+        form=tree.name,
+        webhook=target.removeprefix(WEBHOOK),
+        events=events,
+        prefix=ends.get("prefix", ""),
+        suffix=ends.get("suffix", ""),
+    )
+
+
+def _ends(tree: Element) -> Iterator[tuple[str, str]]:
+    """(prefix or suffix, value)."""
+    for outer in children(tree, "Filter"):
+        for inner in children(outer, "S3Key"):
+            for one in children(inner, "FilterRule"):
+                name = (text_of(one, "Name") or "").lower()
+                if name not in {"prefix", "suffix"}:
+                    raise InvalidArgument(
+                        "s3.invalid_argument", "filter rule name must be either prefix or suffix", argument_name="Name"
+                    )
+                yield name, text_of(one, "Value") or ""
+
+
+def rules_document(rules: Sequence[Rule]) -> bytes:
+    return document("NotificationConfiguration", *(_shown(rule) for rule in rules))
+
+
+def _shown(rule: Rule) -> str:
+    content = [element("Id", rule.rule_id), element(_FORMS[rule.form], WEBHOOK + rule.webhook)]
+    content += [element("Event", event) for event in rule.events]
+    ends = "".join(
+        f"<FilterRule>{element('Name', name)}{element('Value', value)}</FilterRule>"
+        for name, value in (("prefix", rule.prefix), ("suffix", rule.suffix))
+        if value
+    )
+    if ends:
+        content.append(f"<Filter><S3Key>{ends}</S3Key></Filter>")
+    return f"<{rule.form}>{''.join(content)}</{rule.form}>"

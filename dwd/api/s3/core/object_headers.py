@@ -1,0 +1,149 @@
+"""What a client says of an object besides its bytes, and how it is told again.
+
+Invariants: headers that ask for what is not offered are refused, never dropped: a client that asked for encryption
+must not believe it got it.
+Source: AWS PutObject, GetObject; "User-defined object metadata" (2 KiB, lower-case names).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.api.s3.core.encryption import OFFERED as ENCRYPTION
+from dwd.api.s3.core.object_lock import lock_headers
+from dwd.api.s3.core.storage_classes import class_headers
+from dwd.base.errors import InvalidArgument
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.rules import ONE_LINE, UTF8, length
+from dwd.objects.core.headers import DEFAULT
+from dwd.objects.s3protocol.dates import http_date
+from dwd.objects.values import ObjectHeaders, ObjectInfo
+
+USER_METADATA_BYTES_MAX = 2_048
+SYSTEM_HEADER_BYTES_MAX = 4_096
+
+_VALUE = declare(
+    TextField(
+        name="object.header",
+        about="What is stored with an object and sent again: x-amz-meta-*, content-type, cache-control and the like.",
+        rules=(length(0, SYSTEM_HEADER_BYTES_MAX), UTF8, ONE_LINE),
+        refusal=Refusal(code="s3.invalid_argument"),
+    )
+)
+_SYSTEM = ("cache-control", "content-disposition", "content-language", "expires")
+_USER_PREFIX = "x-amz-meta-"
+_DEFAULT_TYPE = "application/octet-stream"
+_RESPONSE_OVERRIDES = {
+    "response-content-type": "Content-Type",
+    "response-content-language": "Content-Language",
+    "response-expires": "Expires",
+    "response-cache-control": "Cache-Control",
+    "response-content-disposition": "Content-Disposition",
+    "response-content-encoding": "Content-Encoding",
+}
+_NOT_OFFERED = (
+    "x-amz-server-side-encryption",
+    "x-amz-copy-source-server-side-encryption",
+    "x-amz-website-redirect-location",
+    "x-amz-write-offset-bytes",
+    "x-amz-rename-source",
+    "x-amz-object-lock-event-hold",
+)
+_OFFERED = ENCRYPTION
+"""But for these."""
+
+
+def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
+    """Raises InvalidArgument s3.metadata_too_large, s3.invalid_argument."""
+    system: dict[str, str] = {}
+    user: dict[str, str] = {}
+    size = 0
+    for name, value in headers.items():
+        if name.startswith(_USER_PREFIX):
+            text = _clean(name, value)
+            user[name[len(_USER_PREFIX) :]] = text
+            size += len(name) - len(_USER_PREFIX) + len(text.encode())
+        elif name in _SYSTEM:
+            system[name] = _clean(name, value)
+    if size > USER_METADATA_BYTES_MAX:
+        raise InvalidArgument(
+            "s3.metadata_too_large",
+            "Your metadata headers exceed the maximum allowed metadata size",
+            size=size,
+            max_size_allowed=USER_METADATA_BYTES_MAX,
+            rule="size",
+        )
+    encoding = headers.get("content-encoding")
+    if encoding is not None:
+        # aws-chunked is how the body travelled, not what the object is. The rest stays as it was written.
+        parts = [part for part in encoding.split(",") if part.strip().lower() != "aws-chunked"]
+        kept = ",".join(parts).strip()
+        if kept:
+            system["content-encoding"] = _clean("content-encoding", kept)
+    content_type = headers.get("content-type")
+    if not (content_type or system or user):
+        return DEFAULT
+    return ObjectHeaders(
+        content_type=_clean("content-type", content_type) if content_type else _DEFAULT_TYPE, system=system, user=user
+    )
+
+
+def check_offered(headers: Mapping[str, str]) -> None:
+    """Refuse what would otherwise be silently ignored.
+
+    Raises InvalidArgument s3.not_implemented.
+    """
+    for name in headers:
+        if name.startswith(_NOT_OFFERED) and name not in _OFFERED:
+            raise InvalidArgument(
+                "s3.not_implemented",
+                "A header you provided implies functionality that is not implemented",
+                header=name[:128],
+            )
+
+
+def entity_headers(info: ObjectInfo) -> dict[str, str]:
+    """Of a GET or HEAD answer, without lengths and ranges."""
+    said = info.headers
+    answer = {
+        "Last-Modified": http_date(info.modified_unix_ms // 1_000),
+        "ETag": f'"{info.etag}"',
+        "Accept-Ranges": "bytes",
+        "Content-Type": said.content_type,
+    }
+    for name, value in said.system.items():
+        answer[_CANONICAL.get(name, name)] = value
+    for name, value in said.user.items():
+        answer[_USER_PREFIX + name] = value
+    if said.tags:
+        answer["x-amz-tagging-count"] = str(len(said.tags))
+    answer |= class_headers(said)
+    answer |= lock_headers(info.lock)
+    return answer
+
+
+def response_overrides(query: Mapping[str, str]) -> dict[str, str]:
+    """Headers that a GET's response-* parameters ask for. Raises InvalidArgument s3.invalid_argument."""
+    if not query:
+        return {}
+    return {header: _clean(name, query[name]) for name, header in _RESPONSE_OVERRIDES.items() if name in query}
+
+
+_CANONICAL = {
+    "cache-control": "Cache-Control",
+    "content-disposition": "Content-Disposition",
+    "content-encoding": "Content-Encoding",
+    "content-language": "Content-Language",
+    "expires": "Expires",
+}
+
+
+def _clean(name: str, value: str) -> str:
+    """A value that can be stored as UTF-8 and sent again as one header line."""
+    text = value.strip()
+    try:
+        _VALUE.check(text)
+    except InvalidArgument as error:
+        error.fields["argument_name"] = name[:64]
+        raise
+    return text

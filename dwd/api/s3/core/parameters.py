@@ -1,0 +1,94 @@
+"""Numbers and choices in queries, each a field with its rules."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.limits import LIST_PAGE_MAX, OBJECT_BYTES_MAX
+from dwd.base.validation.fields import NumberField, Refusal, TextField, declare
+from dwd.base.validation.rules import Rule
+
+PART_NUMBER_MAX = 10_000
+BUCKETS_MAX = 10_000
+"""Of one page."""
+_COUNT_MAX = 2**31 - 1
+
+
+def _refusal(name: str, message: str) -> Refusal:
+    return Refusal(code="s3.invalid_argument", message=message, facts={"argument_name": name})
+
+
+def _number(name: str, about: str, at_least: int, at_most: int, message: str = "") -> NumberField:
+    said = message or f"Argument {name} must be an integer between {at_least} and {at_most}"
+    return declare(
+        NumberField(name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_refusal(name, said))
+    )
+
+
+_COUNTERS = {
+    name: _number(name, about, 0, _COUNT_MAX)
+    for name, about in {
+        "max-keys": f"How many keys a page of a listing may have; more than {LIST_PAGE_MAX:,} are never sent.",
+        "max-parts": f"How many parts a page may have; more than {LIST_PAGE_MAX:,} are never sent.",
+        "max-uploads": f"How many uploads a page may have; more than {LIST_PAGE_MAX:,} are never sent.",
+        "part-number-marker": "Behind which part a listing of parts goes on.",
+    }.items()
+}
+_PART_NUMBER = _number(
+    "partNumber",
+    "The number of a part of an upload.",
+    1,
+    PART_NUMBER_MAX,
+    f"Part number must be an integer between 1 and {PART_NUMBER_MAX}, inclusive",
+)
+_MAX_BUCKETS = _number("max-buckets", "How many buckets a page may have.", 1, BUCKETS_MAX)
+_OBJECT_SIZE = _number(
+    "x-amz-mp-object-size",
+    "How many bytes a client expects its completed upload to have.",
+    0,
+    OBJECT_BYTES_MAX,
+    "x-amz-mp-object-size must be the number of the object's bytes",
+)
+_ENCODING_TYPE = declare(
+    TextField(
+        name="s3.encoding-type",
+        about="How names stand in the document of a listing.",
+        rules=(Rule(name="choice", allowed="url, or nothing", holds=lambda text: text.lower() in {"", "url"}),),
+        refusal=_refusal("encoding-type", "Invalid Encoding Method specified in Request"),
+    )
+)
+
+
+def page_limit(query: Mapping[str, str], name: str) -> int:
+    """max-keys and its like: at most LIST_PAGE_MAX, which is also the default."""
+    return min(whole_number(query, name, default=LIST_PAGE_MAX), LIST_PAGE_MAX)
+
+
+def whole_number(query: Mapping[str, str], name: str, *, default: int) -> int:
+    """Raises InvalidArgument s3.invalid_argument."""
+    text = query.get(name, "")
+    return _COUNTERS[name].read(text) if text else default
+
+
+def bucket_limit(query: Mapping[str, str]) -> int:
+    """max-buckets. Raises InvalidArgument s3.invalid_argument."""
+    text = query.get("max-buckets", "")
+    return _MAX_BUCKETS.read(text) if text else BUCKETS_MAX
+
+
+def part_number(text: str) -> int:
+    """Raises InvalidArgument s3.invalid_argument unless 1 to 10,000."""
+    return _PART_NUMBER.read(text)
+
+
+def object_size(headers: Mapping[str, str]) -> int | None:
+    """Of a completed upload, where the client says it. Raises InvalidArgument s3.invalid_argument."""
+    text = headers.get("x-amz-mp-object-size")
+    return None if text is None else _OBJECT_SIZE.read(text)
+
+
+def wants_url_encoding(query: Mapping[str, str]) -> bool:
+    """Raises InvalidArgument s3.invalid_argument for an encoding-type that is not "url"."""
+    wanted = query.get("encoding-type", "")
+    _ENCODING_TYPE.check(wanted)
+    return bool(wanted)

@@ -1,0 +1,154 @@
+"""The policy of an upload form: who signed what may be uploaded, until when.
+
+Source: AWS "Creating an HTML form (using AWS Signature Version 4)", "POST policy".
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hmac
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.api.s3.core.forms import FILENAME, Form
+from dwd.base.errors import InvalidArgument, PermissionDenied, Unauthenticated
+from dwd.objects.s3protocol.dates import parse_iso_date
+from dwd.objects.s3protocol.signing import ALGORITHM, signature, signing_key
+
+EXEMPT = frozenset({"awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"})
+"""Fields that no condition need name."""
+CONDITIONS_MAX = 256
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FormClaim:
+    """Who says to have signed the policy. `date` and `region` are empty for version 2."""
+
+    access_key: str
+    signature: str
+    date: str = ""
+    region: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SizeRange:
+    """How long the file may be."""
+
+    least: int
+    most: int
+
+
+def read_form_claim(fields: Mapping[str, str]) -> FormClaim | None:
+    """None of a form that is not signed. Raises InvalidArgument s3.invalid_argument."""
+    if not {"policy", "signature", "x-amz-signature", "awsaccesskeyid", "x-amz-credential"} & fields.keys():
+        return None
+    if "policy" not in fields:
+        raise _missing("policy")
+    if "x-amz-signature" not in fields:
+        for name in ("signature", "awsaccesskeyid"):
+            if name not in fields:
+                raise _missing(name)
+        return FormClaim(access_key=fields["awsaccesskeyid"], signature=fields["signature"])
+    if fields.get("x-amz-algorithm") != ALGORITHM:
+        raise InvalidArgument("s3.invalid_argument", f"X-Amz-Algorithm only supports {ALGORITHM}")
+    parts = fields.get("x-amz-credential", "").split("/")
+    if len(parts) != 5 or parts[3:] != ["s3", "aws4_request"]:
+        raise _missing("x-amz-credential")
+    return FormClaim(access_key=parts[0], date=parts[1], region=parts[2], signature=fields["x-amz-signature"])
+
+
+def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
+    """Raises Unauthenticated s3.signature_does_not_match."""
+    if claim.date:
+        expected = signature(signing_key(secret, claim.date, claim.region), policy)
+    else:
+        expected = base64.b64encode(hmac.digest(secret.encode(), policy.encode(), "sha1")).decode()
+    if not hmac.compare_digest(expected.encode(), claim.signature.encode(errors="replace")):
+        raise Unauthenticated(
+            "s3.signature_does_not_match",
+            "The request signature we calculated does not match the signature you provided. Check your key and signing "
+            "method.",
+        )
+
+
+def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeRange | None:
+    """Returns the file sizes that the policy allows. Raises InvalidArgument s3.invalid_policy for a malformed policy,
+    and PermissionDenied s3.policy_refuses for a form that it does not allow.
+    """
+    policy = _decode(encoded)
+    expiration = policy.get("expiration")
+    until = parse_iso_date(expiration) if isinstance(expiration, str) and "T" in expiration else None
+    conditions = policy.get("conditions")
+    if until is None or not isinstance(conditions, list) or len(conditions) > CONDITIONS_MAX:
+        raise _invalid("an expiration and a list of conditions are wanted")
+    if until <= now_ms:
+        raise _refused("Policy expired.")
+    values = {**form.fields, "bucket": bucket}
+    named: set[str] = set()
+    sizes: SizeRange | None = None
+    for condition in conditions:
+        if isinstance(condition, list) and condition and str(condition[0]).lower() == "content-length-range":
+            sizes = _sizes(condition)
+            continue
+        operator, name, wanted = _condition(condition)
+        named.add(name)
+        # The JavaScript SDK signs each field as it is sent, with the variable in it.
+        is_template = FILENAME in wanted and name not in {"bucket", "key"}
+        value = (form.unexpanded if is_template else values).get(name, "")
+        if not (value.startswith(wanted) if operator == "starts-with" else value == wanted):
+            raise _refused(f'Policy Condition failed: ["{operator}", "${name}", "{wanted[:128]}"]')
+    extra = {name for name in values if name not in named | EXEMPT and not name.startswith("x-ignore-")}
+    if extra:
+        raise _refused(f"Extra input fields: {', '.join(sorted(extra))[:256]}")
+    return sizes
+
+
+def _decode(encoded: str) -> dict[str, Any]:
+    try:
+        policy = json.loads(base64.b64decode(encoded, validate=True))
+    except (binascii.Error, ValueError, RecursionError):
+        policy = None
+    if not isinstance(policy, dict):
+        raise _invalid("it is not base64 of a JSON object")
+    return policy
+
+
+def _condition(condition: object) -> tuple[str, str, str]:
+    """(operator, field, value)."""
+    if isinstance(condition, dict) and len(condition) == 1:
+        name, value = next(iter(condition.items()))
+        return "eq", name.lower(), str(value)
+    if isinstance(condition, list) and len(condition) == 3 and all(isinstance(part, str) for part in condition):
+        operator, name, value = condition
+        if operator.lower() in {"eq", "starts-with"} and name.startswith("$"):
+            return operator.lower(), name[1:].lower(), value
+    raise _invalid("a condition is {field: value} or [operator, $field, value]")
+
+
+def _sizes(condition: list[Any]) -> SizeRange:
+    if len(condition) != 3:
+        raise _invalid("content-length-range has two numbers")
+    try:
+        least, most = int(condition[1]), int(condition[2])
+    except (TypeError, ValueError):
+        raise _invalid("content-length-range has two numbers") from None
+    if not 0 <= least <= most:
+        raise _invalid("content-length-range is empty")
+    return SizeRange(least=least, most=most)
+
+
+def _missing(name: str) -> InvalidArgument:
+    return InvalidArgument(
+        "s3.invalid_argument", f"Bucket POST must contain a field named '{name}'.", argument_name=name
+    )
+
+
+def _invalid(why: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_policy", f"Invalid Policy: {why}.")
+
+
+def _refused(why: str) -> PermissionDenied:
+    return PermissionDenied("s3.policy_refuses", f"Invalid according to Policy: {why}")

@@ -1,0 +1,65 @@
+"""Reads the x-amz-* parameters of a query as headers. Presigners move ("hoist") headers there.
+
+Invariants: this happens before routing and authentication, so handlers and policies cannot tell a parameter from a
+header. Version 4 signs the whole query, and version 2 signs these parameters as headers. No header overrides one.
+Source: AWS "Authenticating Requests: Using Query Parameters"; aws/aws-sdk#480 for checksums.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.sigv2 import is_query_signed
+from dwd.base.errors import InvalidArgument, Unauthenticated
+from dwd.objects.s3protocol.checksums import KIND_OF_HEADER, encode_digest, new_hasher
+
+PAYLOAD_HASH = "x-amz-content-sha256"
+_SIGNATURE = frozenset(
+    {"X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-Signature", "X-Amz-SignedHeaders"}
+)
+_MAY_DIFFER = frozenset({PAYLOAD_HASH, "x-amz-user-agent"})
+"""The JavaScript SDK adds these parameters itself. A signed header of the same name takes precedence."""
+_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
+
+
+def with_query_headers(head: RequestHead) -> RequestHead:
+    """Returns the head with its x-amz-* parameters among its headers.
+
+    Raises InvalidArgument s3.invalid_argument, and Unauthenticated s3.access_denied if a header contradicts one.
+    """
+    hoisted = query_headers(head)
+    if not hoisted:
+        return head
+    for name, value in hoisted.items():
+        if head.headers.get(name, value) != value and name not in _MAY_DIFFER:
+            raise Unauthenticated(
+                "s3.access_denied", f"The header {name[:128]} differs from the query parameter. Leave the header out."
+            )
+    return replace(head, headers={**hoisted, **head.headers}, sent_headers=head.headers)
+
+
+def query_headers(head: RequestHead) -> dict[str, str]:
+    """Returns the headers that the query holds. Raises InvalidArgument for one that HTTP would not allow."""
+    pairs = [pair for pair in head.pairs if pair[0] not in _SIGNATURE and pair[0][:6].lower() == "x-amz-"]
+    found: dict[str, str] = {}
+    for spelling, text in sorted(pairs):  # their order is not signed, so it must not matter
+        if not _NAME.fullmatch(spelling) or _CONTROL.search(text):
+            raise InvalidArgument(
+                "s3.invalid_argument", "An x-amz-* query parameter holds a character that no header may hold."
+            )
+        name, value = spelling.lower(), text.strip(" \t")
+        found[name] = f"{found[name]},{value}" if name in found else value
+    if found and not is_query_signed(head):
+        _remove_placeholder_checksum(found)
+    return found
+
+
+def _remove_placeholder_checksum(headers: dict[str, str]) -> None:
+    """The JavaScript SDK presigns the checksum of an empty body when it does not know the body. AWS ignores that."""
+    for name in KIND_OF_HEADER.keys() & headers.keys():
+        if headers[name] == encode_digest(new_hasher(KIND_OF_HEADER[name]).digest()):
+            del headers[name]
+            headers.pop("x-amz-sdk-checksum-algorithm", None)

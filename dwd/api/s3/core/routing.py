@@ -1,0 +1,288 @@
+"""Which operation a request asks for: method, level (service, bucket, object) and sub-resource.
+
+Invariants: a sub-resource that is not offered is refused (s3.not_implemented), whatever stands beside it. Other
+parameters are ignored, as AWS does, unless a plain PUT or DELETE has one that looks like a sub-resource.
+Hazard: a sub-resource that is missing here is taken for the plain operation. A test compares them with botocore's.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.misspellings import misspelt_subresource
+from dwd.base.errors import InvalidArgument
+
+
+class Operation(Enum):
+    """The S3 API names."""
+
+    LIST_BUCKETS = "ListBuckets"
+    CREATE_BUCKET = "CreateBucket"
+    HEAD_BUCKET = "HeadBucket"
+    DELETE_BUCKET = "DeleteBucket"
+    LIST_OBJECTS = "ListObjects"
+    LIST_OBJECTS_V2 = "ListObjectsV2"
+    LIST_UPLOADS = "ListMultipartUploads"
+    DELETE_OBJECTS = "DeleteObjects"
+    GET_BUCKET_SETTING = "GetBucketSetting"
+    LIST_VERSIONS = "ListObjectVersions"
+    PUT_BUCKET_VERSIONING = "PutBucketVersioning"
+    POST_OBJECT = "PostObject"
+    PREFLIGHT = "CORSPreflight"
+    GET_BUCKET_CORS = "GetBucketCors"
+    PUT_BUCKET_CORS = "PutBucketCors"
+    DELETE_BUCKET_CORS = "DeleteBucketCors"
+    GET_NOTIFICATION = "GetBucketNotificationConfiguration"
+    PUT_NOTIFICATION = "PutBucketNotificationConfiguration"
+    GET_LOGGING = "GetBucketLogging"
+    PUT_LOGGING = "PutBucketLogging"
+    GET_BUCKET_REPLICATION = "GetBucketReplication"
+    PUT_BUCKET_REPLICATION = "PutBucketReplication"
+    DELETE_BUCKET_REPLICATION = "DeleteBucketReplication"
+    GET_BUCKET_TAGGING = "GetBucketTagging"
+    PUT_BUCKET_TAGGING = "PutBucketTagging"
+    DELETE_BUCKET_TAGGING = "DeleteBucketTagging"
+    GET_OBJECT_LOCK = "GetObjectLockConfiguration"
+    PUT_OBJECT_LOCK = "PutObjectLockConfiguration"
+    GET_BUCKET_LIFECYCLE = "GetBucketLifecycleConfiguration"
+    PUT_BUCKET_LIFECYCLE = "PutBucketLifecycleConfiguration"
+    DELETE_BUCKET_LIFECYCLE = "DeleteBucketLifecycle"
+    PUT_BUCKET_ENCRYPTION = "PutBucketEncryption"
+    DELETE_BUCKET_ENCRYPTION = "DeleteBucketEncryption"
+    GET_BUCKET_POLICY = "GetBucketPolicy"
+    PUT_BUCKET_POLICY = "PutBucketPolicy"
+    DELETE_BUCKET_POLICY = "DeleteBucketPolicy"
+    GET_BUCKET_POLICY_STATUS = "GetBucketPolicyStatus"
+    GET_BUCKET_ACL = "GetBucketAcl"
+    PUT_BUCKET_ACL = "PutBucketAcl"
+    GET_BUCKET_OWNERSHIP = "GetBucketOwnershipControls"
+    PUT_BUCKET_OWNERSHIP = "PutBucketOwnershipControls"
+    DELETE_BUCKET_OWNERSHIP = "DeleteBucketOwnershipControls"
+    GET_PUBLIC_ACCESS_BLOCK = "GetPublicAccessBlock"
+    PUT_PUBLIC_ACCESS_BLOCK = "PutPublicAccessBlock"
+    DELETE_PUBLIC_ACCESS_BLOCK = "DeletePublicAccessBlock"
+    PUT_OBJECT = "PutObject"
+    GET_OBJECT = "GetObject"
+    HEAD_OBJECT = "HeadObject"
+    GET_OBJECT_ATTRIBUTES = "GetObjectAttributes"
+    DELETE_OBJECT = "DeleteObject"
+    COPY_OBJECT = "CopyObject"
+    GET_OBJECT_TAGGING = "GetObjectTagging"
+    PUT_OBJECT_TAGGING = "PutObjectTagging"
+    DELETE_OBJECT_TAGGING = "DeleteObjectTagging"
+    GET_RETENTION = "GetObjectRetention"
+    PUT_RETENTION = "PutObjectRetention"
+    GET_LEGAL_HOLD = "GetObjectLegalHold"
+    PUT_LEGAL_HOLD = "PutObjectLegalHold"
+    GET_OBJECT_ACL = "GetObjectAcl"
+    PUT_OBJECT_ACL = "PutObjectAcl"
+    RESTORE_OBJECT = "RestoreObject"
+    CREATE_UPLOAD = "CreateMultipartUpload"
+    UPLOAD_PART = "UploadPart"
+    UPLOAD_PART_COPY = "UploadPartCopy"
+    COMPLETE_UPLOAD = "CompleteMultipartUpload"
+    ABORT_UPLOAD = "AbortMultipartUpload"
+    LIST_PARTS = "ListParts"
+
+
+BUCKET_SETTINGS = frozenset(
+    {
+        "accelerate",
+        "encryption",
+        "location",
+        "requestPayment",
+        "versioning",
+        "website",
+    }
+)
+"""What clients ask buckets for; all may be read, encryption be changed."""
+SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
+    {
+        "abac",
+        "acl",
+        "analytics",
+        "annotation",
+        "attributes",
+        "cors",
+        "delete",
+        "encryption",
+        "intelligent-tiering",
+        "legal-hold",
+        "logging",
+        "notification",
+        "object-lock",
+        "retention",
+        "tagging",
+        "inventory",
+        "lifecycle",
+        "metadataAnnotationTable",
+        "metadataConfiguration",
+        "metadataInventoryTable",
+        "metadataJournalTable",
+        "metadataTable",
+        "metrics",
+        "ownershipControls",
+        "partNumber",
+        "policy",
+        "policyStatus",
+        "publicAccessBlock",
+        "renameObject",
+        "replication",
+        "restore",
+        "select",
+        "session",
+        "torrent",
+        "uploadId",
+        "uploads",
+        "versions",
+    }
+)
+_OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
+"""Writes of other vendors. An append that is taken for a PUT would replace the object."""
+_BUCKET_EXTENSIONS = frozenset(
+    {
+        "events",
+        "mdsearch",
+        "replication-check",
+        "replication-metrics",
+        "replication-reset",
+        "replication-reset-status",
+        "usage",
+    }
+)
+"""Sub-resources of other vendors."""
+
+_SERVICE = {("GET", ""): Operation.LIST_BUCKETS}
+_BUCKET = {
+    ("PUT", ""): Operation.CREATE_BUCKET,
+    ("HEAD", ""): Operation.HEAD_BUCKET,
+    ("DELETE", ""): Operation.DELETE_BUCKET,
+    ("GET", ""): Operation.LIST_OBJECTS,
+    ("GET", "uploads"): Operation.LIST_UPLOADS,
+    ("POST", ""): Operation.POST_OBJECT,
+    ("POST", "delete"): Operation.DELETE_OBJECTS,
+    ("GET", "versions"): Operation.LIST_VERSIONS,
+    ("PUT", "versioning"): Operation.PUT_BUCKET_VERSIONING,
+    ("GET", "lifecycle"): Operation.GET_BUCKET_LIFECYCLE,
+    ("PUT", "lifecycle"): Operation.PUT_BUCKET_LIFECYCLE,
+    ("DELETE", "lifecycle"): Operation.DELETE_BUCKET_LIFECYCLE,
+    ("PUT", "encryption"): Operation.PUT_BUCKET_ENCRYPTION,
+    ("DELETE", "encryption"): Operation.DELETE_BUCKET_ENCRYPTION,
+    **{("GET", name): Operation.GET_BUCKET_SETTING for name in BUCKET_SETTINGS},
+    ("GET", "cors"): Operation.GET_BUCKET_CORS,
+    ("PUT", "cors"): Operation.PUT_BUCKET_CORS,
+    ("DELETE", "cors"): Operation.DELETE_BUCKET_CORS,
+    ("GET", "notification"): Operation.GET_NOTIFICATION,
+    ("PUT", "notification"): Operation.PUT_NOTIFICATION,
+    ("GET", "logging"): Operation.GET_LOGGING,
+    ("PUT", "logging"): Operation.PUT_LOGGING,
+    ("GET", "replication"): Operation.GET_BUCKET_REPLICATION,
+    ("PUT", "replication"): Operation.PUT_BUCKET_REPLICATION,
+    ("DELETE", "replication"): Operation.DELETE_BUCKET_REPLICATION,
+    ("GET", "tagging"): Operation.GET_BUCKET_TAGGING,
+    ("PUT", "tagging"): Operation.PUT_BUCKET_TAGGING,
+    ("DELETE", "tagging"): Operation.DELETE_BUCKET_TAGGING,
+    ("GET", "object-lock"): Operation.GET_OBJECT_LOCK,
+    ("PUT", "object-lock"): Operation.PUT_OBJECT_LOCK,
+    ("GET", "policy"): Operation.GET_BUCKET_POLICY,
+    ("PUT", "policy"): Operation.PUT_BUCKET_POLICY,
+    ("DELETE", "policy"): Operation.DELETE_BUCKET_POLICY,
+    ("GET", "policyStatus"): Operation.GET_BUCKET_POLICY_STATUS,
+    ("GET", "acl"): Operation.GET_BUCKET_ACL,
+    ("PUT", "acl"): Operation.PUT_BUCKET_ACL,
+    ("GET", "ownershipControls"): Operation.GET_BUCKET_OWNERSHIP,
+    ("PUT", "ownershipControls"): Operation.PUT_BUCKET_OWNERSHIP,
+    ("DELETE", "ownershipControls"): Operation.DELETE_BUCKET_OWNERSHIP,
+    ("GET", "publicAccessBlock"): Operation.GET_PUBLIC_ACCESS_BLOCK,
+    ("PUT", "publicAccessBlock"): Operation.PUT_PUBLIC_ACCESS_BLOCK,
+    ("DELETE", "publicAccessBlock"): Operation.DELETE_PUBLIC_ACCESS_BLOCK,
+}
+_OBJECT = {
+    ("PUT", ""): Operation.PUT_OBJECT,
+    ("GET", ""): Operation.GET_OBJECT,
+    ("GET", "partNumber"): Operation.GET_OBJECT,
+    ("HEAD", ""): Operation.HEAD_OBJECT,
+    ("HEAD", "partNumber"): Operation.HEAD_OBJECT,
+    ("GET", "attributes"): Operation.GET_OBJECT_ATTRIBUTES,
+    ("DELETE", ""): Operation.DELETE_OBJECT,
+    ("POST", "uploads"): Operation.CREATE_UPLOAD,
+    ("PUT", "uploadId"): Operation.UPLOAD_PART,
+    ("POST", "uploadId"): Operation.COMPLETE_UPLOAD,
+    ("DELETE", "uploadId"): Operation.ABORT_UPLOAD,
+    ("GET", "uploadId"): Operation.LIST_PARTS,
+    ("GET", "tagging"): Operation.GET_OBJECT_TAGGING,
+    ("PUT", "tagging"): Operation.PUT_OBJECT_TAGGING,
+    ("DELETE", "tagging"): Operation.DELETE_OBJECT_TAGGING,
+    ("GET", "retention"): Operation.GET_RETENTION,
+    ("PUT", "retention"): Operation.PUT_RETENTION,
+    ("POST", "restore"): Operation.RESTORE_OBJECT,
+    ("GET", "legal-hold"): Operation.GET_LEGAL_HOLD,
+    ("PUT", "legal-hold"): Operation.PUT_LEGAL_HOLD,
+    ("GET", "acl"): Operation.GET_OBJECT_ACL,
+    ("PUT", "acl"): Operation.PUT_OBJECT_ACL,
+}
+_METHODS = frozenset({"GET", "HEAD", "PUT", "POST", "DELETE"})
+
+
+def route(head: RequestHead) -> Operation:
+    """The operation asked for. Raises InvalidArgument s3.not_implemented, s3.method_not_allowed."""
+    if head.method == "OPTIONS" and head.bucket:
+        return Operation.PREFLIGHT
+    table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
+    resource = sub_resource(head) if head.query else ""
+    operation = table.get((head.method, resource))
+    if operation is None:
+        raise _refusal(head, table, resource)
+    if operation is Operation.PUT_OBJECT and "x-amz-copy-source" in head.headers:
+        return Operation.COPY_OBJECT
+    if operation is Operation.UPLOAD_PART and "x-amz-copy-source" in head.headers:
+        return Operation.UPLOAD_PART_COPY
+    if operation is Operation.LIST_OBJECTS and head.query.get("list-type") == "2":
+        return Operation.LIST_OBJECTS_V2
+    return operation
+
+
+def sub_resource(head: RequestHead) -> str:
+    """The sub-resource named in the query; empty for none. One that is not offered goes first, then an upload's id."""
+    table = _OBJECT if head.key else _BUCKET if head.bucket else _SERVICE
+    found = ""
+    for name, value in head.query.items():
+        if name == "partNumber":
+            found = found or name
+        elif name in SUB_RESOURCES:
+            if (head.method, name) not in table:
+                return name
+            if found != "uploadId":
+                found = name
+        elif _is_extension(head, name):
+            return name
+        elif name == "versionId" and not value:
+            raise InvalidArgument(
+                "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
+            )
+    if not found and head.method in {"PUT", "DELETE"}:
+        return misspelt_subresource(head)
+    return found
+
+
+def _is_extension(head: RequestHead, name: str) -> bool:
+    if head.key:
+        return name in _OBJECT_EXTENSIONS and head.method not in {"GET", "HEAD"}
+    return name in _BUCKET_EXTENSIONS
+
+
+def _refusal(head: RequestHead, table: dict[tuple[str, str], Operation], resource: str) -> InvalidArgument:
+    if head.method in _METHODS and resource:
+        return InvalidArgument(
+            "s3.not_implemented",
+            "A parameter you provided implies functionality that is not implemented",
+            parameter=resource,
+        )
+    allowed = ", ".join(sorted(method for method, name in table if name == resource))
+    return InvalidArgument(
+        "s3.method_not_allowed",
+        "The specified method is not allowed against this resource.",
+        method=head.method[:16],
+        allow=allowed,
+    )

@@ -1,0 +1,96 @@
+"""Tags of objects and buckets: in documents, and in the header that comes with an upload.
+
+Source: AWS PutObjectTagging, PutBucketTagging; "Categorizing your storage using tags" for the limits.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from urllib.parse import parse_qsl, urlencode
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import Work
+from dwd.objects.s3protocol.xml_read import Element, children, malformed, parse_document, text_of
+from dwd.objects.s3protocol.xml_write import document, element
+
+OBJECT_TAGS_MAX = 10
+BUCKET_TAGS_MAX = 50
+KEY_CHARACTERS_MAX = 128
+VALUE_CHARACTERS_MAX = 256
+
+
+def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
+    """Of a Tagging document. Raises InvalidArgument s3.malformed_xml, s3.invalid_tag."""
+    tree = yield from parse_document(data, "Tagging")
+    sets = children(tree, "TagSet")
+    if len(sets) != 1:
+        raise malformed("one TagSet is wanted")
+    return tags_of(sets[0], tags_max)
+
+
+def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
+    """Reads the Tag elements under `parent`. Raises as `read_tags` does."""
+    found = []
+    for one in children(parent, "Tag"):
+        key, value = text_of(one, "Key"), text_of(one, "Value")
+        if key is None or value is None:
+            raise malformed("a Tag has a Key and a Value")
+        found.append((key, value))
+    return checked_tags(found, tags_max)
+
+
+def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
+    """Of x-amz-tagging. Raises InvalidArgument s3.invalid_tag."""
+    text = headers.get("x-amz-tagging", "")
+    if not text:
+        return {}
+    try:
+        pairs = parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=OBJECT_TAGS_MAX)
+    except UnicodeDecodeError:
+        raise InvalidArgument(
+            "s3.invalid_argument", "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded"
+        ) from None
+    except ValueError:
+        raise _too_many(OBJECT_TAGS_MAX) from None
+    return checked_tags(pairs, OBJECT_TAGS_MAX)
+
+
+def checked_tags(pairs: Iterable[tuple[str, str]], tags_max: int) -> dict[str, str]:
+    """By key. Raises InvalidArgument s3.invalid_tag."""
+    found: dict[str, str] = {}
+    for key, value in pairs:
+        if not 0 < len(key) <= KEY_CHARACTERS_MAX:
+            raise _invalid("The TagKey you have provided is invalid", key)
+        if len(value) > VALUE_CHARACTERS_MAX:
+            raise _invalid("The TagValue you have provided is invalid", key)
+        if key.startswith("aws:"):
+            raise _invalid("Your TagKey cannot be prefixed with aws:", key)
+        if key in found:
+            raise _invalid("Cannot provide multiple Tags with the same key", key)
+        found[key] = value
+    if len(found) > tags_max:
+        raise _too_many(tags_max)
+    return dict(sorted(found.items()))
+
+
+def tags_document(tags: Mapping[str, str]) -> bytes:
+    shown = (f"<Tag>{element('Key', key)}{element('Value', value)}</Tag>" for key, value in tags.items())
+    return document("Tagging", f"<TagSet>{''.join(shown)}</TagSet>")
+
+
+def encode_tags(tags: Mapping[str, str]) -> bytes:
+    """As a bucket keeps them."""
+    return urlencode(tags).encode()
+
+
+def decode_tags(kept: bytes) -> dict[str, str]:
+    """The inverse of `encode_tags`."""
+    return dict(parse_qsl(kept.decode(), keep_blank_values=True))
+
+
+def _too_many(tags_max: int) -> InvalidArgument:
+    return _invalid(f"Tags cannot be more than {tags_max}", "")
+
+
+def _invalid(message: str, key: str) -> InvalidArgument:
+    return InvalidArgument("s3.invalid_tag", message, tag_key=key[:KEY_CHARACTERS_MAX])

@@ -1,0 +1,155 @@
+"""What a handler gets and gives, free of any HTTP library."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import Executor
+from contextlib import AbstractAsyncContextManager
+from dataclasses import field
+from typing import TypeVar
+
+from dwd.api.s3.authentication import Authenticator, Identity
+from dwd.api.s3.body import BodySource, UploadBody
+from dwd.api.s3.core.access_lines import Touched
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.locations import object_url
+from dwd.api.s3.core.payload import PayloadPlan, plan_payload
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.options import GatewayOptions
+from dwd.base.clock import Clock
+from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.work import Work
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Request
+from dwd.objects.access.actions import Action
+from dwd.objects.access_port import AccessControl
+from dwd.objects.ports import Objects
+from dwd.objects.values import Caller, ObjectInfo
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.files import Buffer
+from dwd.runtime.turns import in_turns
+
+XML_TYPE = "application/xml"
+Document = TypeVar("Document")
+
+
+@fast_dataclass
+class Exchange:
+    """One authenticated request."""
+
+    head: RequestHead
+    operation: Operation
+    identity: Identity
+    authenticator: Authenticator
+    """For what a body says of who sent it."""
+    source: BodySource
+    objects: Objects
+    clock: Clock
+    options: GatewayOptions
+    filling: ByteBudget
+    executor: Executor | None
+    middleware: Middleware
+    request: Request
+
+    @property
+    def caller(self) -> Caller:
+        return self.identity.caller
+
+    @property
+    def access(self) -> AccessControl:
+        """Who may use buckets and objects."""
+        return self.objects.access
+
+    def part(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
+        """Has the work inside checked and recorded as the access to one more object."""
+        return self.middleware.passing(self.request.part(effect, bucket, key, version))
+
+    def body(self, *, own_checksum: bool = True) -> UploadBody:
+        """The body, to be read at most once; x-amz-checksum-* is of these bytes unless `own_checksum` says otherwise.
+        Raises InvalidArgument when its head already cannot hold.
+        """
+        return self.body_from(
+            self.source, plan_payload(self.head.headers, self.identity.payload, own_checksum=own_checksum)
+        )
+
+    def body_from(self, source: BodySource, plan: PayloadPlan) -> UploadBody:
+        """What `source` brings, held to `plan` and to the limits of every body."""
+        return UploadBody(
+            source,
+            plan,
+            self.identity.signing,
+            self.executor,
+            filling=self.filling,
+            seconds_for=self.options.transfer_seconds,
+            step_seconds=self.options.step_seconds,
+        )
+
+    async def document(
+        self, read: Callable[[bytes], Work[Document]], bytes_max: int, *, own_checksum: bool = True
+    ) -> Document:
+        """What `read` makes of the body. Raises what it raises, and what `body` and UploadBody.read_all raise."""
+        data = await self.body(own_checksum=own_checksum).read_all(bytes_max)
+        return await in_turns(read(data))
+
+    async def look(self, action: Action) -> ObjectInfo:
+        """The object, or the version of it, that the request names, if the caller may do that to it."""
+        head = self.head
+        return await self.objects.head(
+            self.caller,
+            head.bucket,
+            head.key,
+            version=head.query.get("versionId", ""),
+            action=action,
+            deadline=self.deadline(),
+        )
+
+    async def kept_document(self, kind: str) -> bytes:
+        """The bucket's document of that kind; empty where there is none."""
+        return await self.objects.document(self.caller, self.head.bucket, kind, deadline=self.deadline())
+
+    async def keep_document(self, kind: str, document: bytes) -> None:
+        """Keep it with the bucket; empty: remove it."""
+        await self.objects.set_document(self.caller, self.head.bucket, kind, document, deadline=self.deadline())
+
+    @property
+    def secure(self) -> bool:
+        """Whether a client may send a key of its own. A listener with TLS may take plain connections too."""
+        return bool(self.request.tls_version) or self.options.customer_keys_over_http
+
+    def url_of(self, key: str) -> str:
+        """Returns the URL at which this client finds an object of the request's bucket."""
+        tls = bool(self.request.tls_version)
+        return object_url(self.head.headers, self.head.bucket, key, domains=self.options.domains, tls=tls)
+
+    def deadline(self, transfer_bytes: int = 0) -> float:
+        """When an operation that moves so many bytes must be done, on the monotonic clock."""
+        return self.clock.monotonic() + self.options.transfer_seconds(transfer_bytes)
+
+
+@fast_dataclass
+class Reply:
+    """`stream` carries exactly `length` bytes, where that is known before; without it `body` is all there is. A HEAD
+    names a length, sends none.
+    """
+
+    status: int = 200
+    reason: str = ""
+    """Stands in the status line instead of the usual phrase."""
+    headers: Mapping[str, str] = field(default_factory=dict)
+    body: Buffer = b""
+    stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
+    ahead: list[Buffer] = field(default_factory=list)
+    """What was taken from `stream` already. This list and those of the stream are emptied when they are sent."""
+    length: int | None = None
+    object_bytes: int | None = None
+    touched: Sequence[Touched] = ()
+    """This and `object_bytes`, the size of the whole object, are for access logs."""
+
+
+Handler = Callable[[Exchange], Awaitable[Reply]]
+
+
+def xml_reply(
+    document: bytes, headers: Mapping[str, str] | None = None, *, status: int = 200, touched: Sequence[Touched] = ()
+) -> Reply:
+    return Reply(status=status, headers={"Content-Type": XML_TYPE, **(headers or {})}, body=document, touched=touched)

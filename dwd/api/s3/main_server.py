@@ -1,0 +1,32 @@
+"""What an S3 server in a worker process leaves to the server in its daemon."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dwd.api.s3.body import BodySource
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.net.middleware.request import Request
+
+
+class MainServer(Protocol):
+    """The server that can do everything, and counts the requests of each caller for the whole node."""
+
+    def is_needed(self, head: RequestHead, operation: Operation) -> bool:
+        """Returns whether the request has to be carried out there. It is asked before anything is authenticated."""
+        ...
+
+    def suspects(self, request: Request) -> bool:
+        """Returns whether its checks want to see this caller. It is asked once the caller is authenticated."""
+        ...
+
+    async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        """Calls `S3Server.carry_out` there. Raises Unavailable, OutcomeUnknown."""
+        ...
+
+    async def keep_rate(self, caller: str) -> None:
+        """Calls `S3Server.keep_rate` there."""
+        ...

@@ -1,0 +1,147 @@
+"""Opens an object for a GET or HEAD and builds the reply. The S3 and REST APIs share this code.
+
+The first piece is fetched before the headers are sent, so unreadable data causes an error, not a truncated response.
+Small objects are sent in one piece.
+Source: RFC 9110 section 13.2.2 (conditions go before the range), 13.1.5 (If-Range).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import field, replace
+from typing import Protocol
+
+from dwd.api.s3.body import SMALL_BODY_BYTES
+from dwd.api.s3.core.conditions import UNCONDITIONAL, ReadConditions, ReadResult
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.fast_dataclass import fast_dataclass
+from dwd.objects.core.ranges import RangeRequest
+from dwd.objects.ports import ObjectReader, Objects
+from dwd.objects.s3protocol.dates import http_date
+from dwd.objects.values import Caller, ObjectInfo
+from dwd.runtime.files import Buffer
+
+
+class ReadRequest(Protocol):
+    """A request for the object that its head names."""
+
+    @property
+    def head(self) -> RequestHead: ...
+
+    @property
+    def caller(self) -> Caller: ...
+
+    @property
+    def objects(self) -> Objects: ...
+
+    def deadline(self) -> float:
+        """Returns the deadline for looking up the object, on the monotonic clock."""
+        ...
+
+
+@fast_dataclass
+class Selection:
+    """The requested version, range or part of an object."""
+
+    wanted: RangeRequest | None
+    part: int | None = None
+    if_range: str
+    customer_key: bytes = field(default=b"", repr=False)
+    version: str = ""
+    """An empty string selects the latest version."""
+
+    @property
+    def whole(self) -> bool:
+        return self.wanted is None and self.part is None
+
+
+async def apply_if_range(request: ReadRequest, selection: Selection) -> Selection:
+    """Drops the range if If-Range does not match, so that a client never combines ranges of different versions."""
+    if selection.wanted is None or not selection.if_range:
+        return selection
+    info = await _look(request, selection)
+    return selection if _if_range_holds(selection.if_range, info) else replace(selection, wanted=None)
+
+
+async def open_object(request: ReadRequest, selection: Selection, conditions: ReadConditions) -> ObjectReader | Reply:
+    """Returns a reader for the selection, or a 304 reply if the object is not modified."""
+    wanted = selection.wanted
+    try:
+        reader = await request.objects.open(
+            request.caller,
+            request.head.bucket,
+            request.head.key,
+            wanted=wanted,
+            part_number=selection.part,
+            customer_key=selection.customer_key,
+            version=selection.version,
+            deadline=request.deadline(),
+        )
+    except InvalidArgument:
+        if conditions is UNCONDITIONAL:
+            raise
+        # A condition that fails goes before a range that cannot be satisfied.
+        info = await _look(request, selection)
+        if conditions.judge(info) is ReadResult.NOT_MODIFIED:
+            return not_modified(info)
+        raise
+    if conditions is not UNCONDITIONAL and conditions.judge(reader.info) is ReadResult.NOT_MODIFIED:
+        return not_modified(reader.info)
+    if wanted is not None and selection.if_range and not _if_range_holds(selection.if_range, reader.info):
+        raise Unavailable("gateway.object_changed", "The object changed while it was being opened.")
+    return reader
+
+
+def not_modified(info: ObjectInfo) -> Reply:
+    headers = {"ETag": f'"{info.etag}"', "Last-Modified": http_date(info.modified_unix_ms // 1_000)}
+    if "cache-control" in info.headers.system:
+        headers["Cache-Control"] = info.headers.system["cache-control"]
+    return Reply(status=304, headers=headers)
+
+
+async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str, str]) -> Reply:
+    """Returns a reply with the reader's content. Raises whatever reading the first piece raises."""
+    length = reader.range.end - reader.range.start
+    if length <= SMALL_BODY_BYTES:
+        return Reply(
+            status=status, headers=headers, object_bytes=reader.info.size, body=await _read_small(reader, length)
+        )
+    spans = reader.spans()
+    first = await anext(spans, None)
+    if first is None:
+        raise _short()
+    return Reply(
+        status=status, headers=headers, object_bytes=reader.info.size, ahead=first, stream=spans, length=length
+    )
+
+
+async def _look(request: ReadRequest, selection: Selection) -> ObjectInfo:
+    return await request.objects.head(
+        request.caller,
+        request.head.bucket,
+        request.head.key,
+        customer_key=selection.customer_key,
+        version=selection.version,
+        deadline=request.deadline(),
+    )
+
+
+async def _read_small(reader: ObjectReader, length: int) -> Buffer:
+    pieces = [piece async for span in reader.spans() for piece in span] if length else []
+    data = pieces[0] if len(pieces) == 1 else b"".join(pieces)
+    if len(data) != length:
+        raise _short()
+    return data
+
+
+def _short() -> Unavailable:
+    return Unavailable("gateway.short_read", "An object ended before its length.")
+
+
+def _if_range_holds(text: str, info: ObjectInfo) -> bool:
+    """A weak tag never matches; a date must be exactly the Last-Modified."""
+    if text.startswith('"'):
+        return text.strip('"') == info.etag
+    return text == http_date(info.modified_unix_ms // 1_000)

@@ -1,0 +1,22 @@
+"""GET and PUT /bucket?notification: GetBucketNotificationConfiguration, PutBucketNotificationConfiguration."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.notifications import read_rules, rules_document
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.base.notifications import KIND, decode_rules, encode_rules
+from dwd.base.units import KIB
+
+DOCUMENT_BYTES_MAX = 128 * KIB
+
+
+async def handle_get(exchange: Exchange) -> Reply:
+    """GetBucketNotificationConfiguration; empty where nobody is told."""
+    return xml_reply(rules_document(decode_rules(await exchange.kept_document(KIND))))
+
+
+async def handle_put(exchange: Exchange) -> Reply:
+    """PutBucketNotificationConfiguration."""
+    rules = await exchange.document(read_rules, DOCUMENT_BYTES_MAX)
+    await exchange.keep_document(KIND, encode_rules(rules))
+    return Reply()

@@ -1,0 +1,127 @@
+"""POST /bucket: PostObject, the upload form of a browser. Its fields say what headers say elsewhere.
+
+Source: AWS "POST Object".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from dwd.api.s3.core.access_lists import read_acl_headers
+from dwd.api.s3.core.digest_headers import checksum_headers, read_digests
+from dwd.api.s3.core.documents import etag_element
+from dwd.api.s3.core.encryption import encryption_headers, wanted_encryption
+from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, boundary_of
+from dwd.api.s3.core.locations import redirect_url
+from dwd.api.s3.core.object_headers import check_offered
+from dwd.api.s3.core.payload import Framing, PayloadPlan, plan_payload
+from dwd.api.s3.core.post_policy import check_policy
+from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
+from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.form_body import FormFile
+from dwd.api.s3.operations.write_headers import upload_headers
+from dwd.base.errors import InvalidArgument
+from dwd.objects.authorisation import EXPECTED_OWNER
+from dwd.objects.core.names import KEY
+from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
+from dwd.objects.s3protocol.xml_write import document, element
+from dwd.objects.values import Caller, ObjectInfo
+from dwd.runtime.turns import in_turns
+
+_HEADERS = (
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+    "expires",
+    "x-amz-",
+)
+_OF_SENDER = ("referer", "user-agent", EXPECTED_OWNER)
+"""Headers of the request itself that count, whatever the form says."""
+_STATUSES = {"200": 200, "201": 201}
+
+
+async def handle(exchange: Exchange) -> Reply:
+    head = exchange.head
+    size = plan_payload(head.headers, UNSIGNED_PAYLOAD, own_checksum=False).length
+    if size is None:
+        raise InvalidArgument("s3.missing_content_length", "You must provide the Content-Length HTTP header.")
+    file = FormFile(exchange.source, boundary_of(head.headers.get("content-type", "")))
+    form = await file.read_form(exchange.options.transfer_seconds(FIELDS_BYTES_MAX))
+    if not form.key:
+        raise InvalidArgument("s3.invalid_argument", "Bucket POST must contain a field named 'key'.")
+    KEY.check(form.key)
+    request = exchange.request
+    request.key, request.headers = form.key, {**head.headers, **form.fields}
+    caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller, request)
+    if "policy" in form.fields:
+        now_ms = exchange.clock.unix_ms()
+        file.allowed = check_policy(form.fields["policy"], form, bucket=head.bucket, now_ms=now_ms)
+    await exchange.middleware.admit(request)
+    headers = await _headers(form)
+    check_offered(headers)
+    said = replace(exchange, head=replace(head, key=form.key, headers=headers))
+    plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
+    body = exchange.body_from(file, plan)
+    info = await exchange.objects.put(
+        _with_headers(caller, headers),
+        head.bucket,
+        form.key,
+        body,
+        headers=upload_headers(said),
+        acl=read_acl_headers(headers),
+        encryption=wanted_encryption(headers, secure=exchange.secure),
+        deadline=exchange.deadline(size),
+    )
+    request.size, request.sample = info.size, body.sample
+    return _answer(exchange, form, info)
+
+
+async def _headers(form: Form) -> dict[str, str]:
+    """The headers that a PUT would have that says the same as the form's fields. Raises InvalidArgument."""
+    headers = {name: value for name, value in form.fields.items() if name.startswith(_HEADERS)}
+    if form.content_type:
+        headers.setdefault("content-type", form.content_type)
+    if "acl" in form.fields:
+        headers["x-amz-acl"] = form.fields["acl"]
+    if "tagging" in form.fields:
+        tags = await in_turns(read_tags(form.fields["tagging"].encode(), OBJECT_TAGS_MAX))
+        headers["x-amz-tagging"] = encode_tags(tags).decode()
+    return headers
+
+
+def _with_headers(caller: Caller, headers: Mapping[str, str]) -> Caller:
+    """The caller as policies are to see them: conditions on headers are about what is stored, thus about the fields."""
+    sent = caller.facts.headers
+    kept = {name: sent[name] for name in _OF_SENDER if name in sent}
+    return replace(caller, facts=replace(caller.facts, headers={**headers, **kept}))
+
+
+def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
+    """As the form wants it: a redirect, a document, or nothing."""
+    headers = {
+        "ETag": f'"{info.etag}"',
+        "Location": exchange.url_of(info.key),
+        **(checksum_headers(info.checksum) if info.checksum is not None else {}),
+        **encryption_headers(info.encryption, form.fields, info.headers.kms),
+        **written_headers(info.version),
+    }
+    target = form.fields.get("success_action_redirect") or form.fields.get("redirect", "")
+    if onward := redirect_url(target, {"bucket": info.bucket, "key": info.key, "etag": headers["ETag"]}):
+        return Reply(status=303, headers={**headers, "Location": onward})
+    status = _STATUSES.get(form.fields.get("success_action_status", ""), 204)
+    if status != 201:
+        return Reply(status=status, headers=headers)
+    told_document = document(
+        "PostResponse",
+        element("Location", headers["Location"]),
+        element("Bucket", info.bucket),
+        element("Key", info.key),
+        etag_element(info.etag),
+        namespace=False,
+    )
+    return xml_reply(told_document, headers, status=201)

@@ -1,0 +1,59 @@
+"""PUT /bucket/key with x-amz-copy-source: CopyObject. Source: AWS CopyObject."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.access_lines import Touched
+from dwd.api.s3.core.access_lists import read_acl_headers
+from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
+from dwd.api.s3.core.digest_headers import parse_kind
+from dwd.api.s3.core.documents import copy_result
+from dwd.api.s3.core.encryption import encryption_headers
+from dwd.api.s3.core.lifecycle import expiry_headers
+from dwd.api.s3.core.payload import PUT_BYTES_MAX
+from dwd.api.s3.core.storage_classes import HEADER
+from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.operations.write_headers import copy_headers, encryption_of
+from dwd.base.errors import InvalidArgument
+from dwd.net.middleware.request import Effect
+
+
+async def handle(exchange: Exchange) -> Reply:
+    head = exchange.head
+    source = read_copy_source(head.headers, secure=exchange.secure)
+    encryption = await encryption_of(exchange)
+    replace = replaces_metadata(head.headers)
+    onto_itself = (source.bucket, source.key) == (head.bucket, head.key) and not source.version
+    algorithm = head.headers.get("x-amz-checksum-algorithm")
+    if not (replace or algorithm) and encryption is None and onto_itself and HEADER not in head.headers:
+        raise InvalidArgument(
+            "s3.invalid_request",
+            "This copy request is illegal because it is trying to copy an object to itself without changing the "
+            "object's metadata, storage class, website redirect location or encryption attributes.",
+        )
+    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+        info = await exchange.objects.copy(
+            exchange.caller,
+            source,
+            head.bucket,
+            head.key,
+            headers=copy_headers(exchange),
+            checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
+            precondition=write_precondition(head.headers),
+            encryption=encryption,
+            acl=read_acl_headers(head.headers),
+            deadline=exchange.deadline(PUT_BYTES_MAX),
+        )
+    return xml_reply(
+        copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
+        {
+            **encryption_headers(info.encryption, head.headers, info.headers.kms),
+            **written_headers(info.version),
+            **expiry_headers(exchange.objects.expiry(info)),
+            **({"x-amz-copy-source-version-id": source.version} if source.version else {}),
+        },
+        touched=[
+            Touched(operation="REST.COPY.OBJECT_GET", bucket=source.bucket, key=source.key, version=source.version)
+        ],
+    )

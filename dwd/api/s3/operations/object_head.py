@@ -1,0 +1,37 @@
+"""HEAD /bucket/key: HeadObject. Source: AWS HeadObject."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.conditions import ReadResult, read_conditions
+from dwd.api.s3.core.object_headers import response_overrides
+from dwd.api.s3.exchange import Exchange, Reply
+from dwd.api.s3.object_read import apply_if_range, not_modified, open_object
+from dwd.api.s3.operations.read_headers import read_selection, reply_headers
+from dwd.objects.core.ranges import ByteRange
+
+
+async def handle(exchange: Exchange) -> Reply:
+    selection = await apply_if_range(exchange, read_selection(exchange))
+    head = exchange.head
+    conditions = read_conditions(head.headers)
+    if selection.whole:
+        info = await exchange.objects.head(
+            exchange.caller,
+            head.bucket,
+            head.key,
+            customer_key=selection.customer_key,
+            version=selection.version,
+            deadline=exchange.deadline(),
+        )
+        if conditions.judge(info) is ReadResult.NOT_MODIFIED:
+            return not_modified(info)
+        span, checksum = ByteRange(start=0, end=info.size), info.checksum
+    else:
+        reader = await open_object(exchange, selection, conditions)
+        if isinstance(reader, Reply):
+            return reader
+        info, span, checksum = reader.info, reader.range, reader.checksum
+    headers = reply_headers(exchange, selection, info, span, checksum)
+    headers.update(response_overrides(head.query))
+    status = 206 if "Content-Range" in headers else 200
+    return Reply(status=status, headers=headers, length=span.end - span.start, object_bytes=info.size)

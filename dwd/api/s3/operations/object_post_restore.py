@@ -1,0 +1,31 @@
+"""POST /bucket/key?restore: RestoreObject. Archives can be read already; what lies on a remote is copied here.
+
+Source: AWS RestoreObject: 202 where a copy is being made, 200 where it is there.
+"""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.storage_classes import ARCHIVES, read_restore
+from dwd.api.s3.exchange import Exchange, Reply
+from dwd.base.errors import Conflict
+from dwd.base.units import KIB
+from dwd.objects.access.actions import Action
+
+DOCUMENT_BYTES_MAX = 64 * KIB
+
+
+async def handle(exchange: Exchange) -> Reply:
+    days = await exchange.document(read_restore, DOCUMENT_BYTES_MAX)
+    info = await exchange.look(Action.RESTORE_OBJECT)
+    if info.headers.storage_class not in ARCHIVES:
+        raise Conflict("s3.not_archived", "Restore is not allowed for the object's current storage class")
+    head = exchange.head
+    begun = await exchange.objects.restore(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        days=days,
+        version=head.query.get("versionId", ""),
+        deadline=exchange.deadline(),
+    )
+    return Reply(status=202 if begun else 200)

@@ -1,0 +1,56 @@
+"""Reads the metadata, tags, lock and storage class from any request that stores an object."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from dwd.api.s3.core.copy_source import replaces_metadata, replaces_tags
+from dwd.api.s3.core.encryption import wanted_encryption, wanted_kms_options
+from dwd.api.s3.core.object_headers import read_object_headers
+from dwd.api.s3.core.object_lock import header_lock
+from dwd.api.s3.core.storage_classes import wanted_class
+from dwd.api.s3.core.tagging import header_tags
+from dwd.api.s3.exchange import Exchange
+from dwd.base.errors import InvalidArgument
+from dwd.objects.access.actions import Action
+from dwd.objects.encryption import Encryption
+from dwd.objects.values import ObjectHeaders, as_copied
+
+
+def upload_headers(exchange: Exchange) -> ObjectHeaders:
+    """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
+    headers = exchange.head.headers
+    said, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
+    lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
+    if tags or storage_class or lock or kms:
+        return replace(said, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
+    return said
+
+
+def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
+    """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
+    said = upload_headers(exchange)
+    new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
+
+    def describe(source: ObjectHeaders) -> ObjectHeaders:
+        kept = as_copied(source)
+        base = said if new_metadata else kept
+        tags = said.tags if new_tags else kept.tags
+        return replace(base, tags=tags, lock=said.lock, storage_class=said.storage_class, kms=said.kms)
+
+    return describe
+
+
+async def encryption_of(exchange: Exchange) -> Encryption | None:
+    """Returns the encryption that the request wants. Raises InvalidArgument, unless the write is denied anyway: a
+    policy that insists on one algorithm denies unknown ones too.
+    """
+    head = exchange.head
+    try:
+        return wanted_encryption(head.headers, secure=exchange.secure)
+    except InvalidArgument:
+        await exchange.objects.bucket(
+            exchange.caller, head.bucket, action=Action.PUT_OBJECT, key=head.key, deadline=exchange.deadline()
+        )
+        raise

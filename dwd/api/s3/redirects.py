@@ -1,0 +1,35 @@
+"""Sends clients on to the region that serves their request.
+
+Source: AWS "Request redirection and the REST API".
+"""
+
+from __future__ import annotations
+
+from urllib.parse import quote, urlencode
+
+from dwd.api.s3.core.locations import object_path
+from dwd.api.s3.exchange import Exchange
+from dwd.base.errors import Conflict, DwError
+
+_SERVED_ELSEWHERE = frozenset({"geo.bucket_elsewhere", "geo.region_closed", "geo.region_removed"})
+_SIGNATURES = frozenset({"X-Amz-Signature", "Signature"})
+"""They were made for this host, and must not get into logs."""
+
+
+def redirection(exchange: Exchange, error: DwError) -> Conflict | None:
+    """Returns the answer to give in place of the error, if any. Its location names the bucket in the path."""
+    head = exchange.head
+    if error.code not in _SERVED_ELSEWHERE or error.fields.get("bucket", head.bucket) != head.bucket:
+        return None  # the latter is about the source of a copy, which the other region may lack too
+    if not (url := exchange.objects.serving_url(head.bucket)):
+        return None
+    path = object_path(head.bucket, head.key)
+    public = [one for one in head.pairs if one[0] not in _SIGNATURES and not one[0].lower().endswith("customer-key")]
+    query = urlencode(public, quote_via=quote)
+    return Conflict(
+        "s3.temporary_redirect",
+        error.message,
+        bucket=head.bucket,
+        endpoint=url.partition("://")[2],
+        location=f"{url}{path}?{query}" if query else url + path,
+    )

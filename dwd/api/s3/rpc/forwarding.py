@@ -1,0 +1,157 @@
+"""Has the requests of a multipart upload carried out by the region in which it began, since its parts are kept there.
+
+That region gets the request as the client sent it, and checks its signature and its rights itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+
+from dwd.api.s3.body import BodySource, body_timeout
+from dwd.api.s3.core.head import RequestHead, parse_head
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.errors import DwError, InvalidArgument, OutcomeUnknown, PermissionDenied, Unavailable
+from dwd.base.regions import Federation, Region
+from dwd.base.units import KIB
+from dwd.base.upload_ids import other_home
+from dwd.net.http.http import Sender
+from dwd.net.rpc.exchange.carrier import Carrier
+from dwd.pb.federation.v1 import forwarding_pb2 as pb
+from dwd.regions.membership.rpc.links import GrpcLinks
+
+FORWARD = "Forward"
+UPLOAD_ID = "uploadId"
+PIECE_BYTES = 256 * KIB
+STALL_SECONDS = 120.0
+"""For one piece of a body."""
+ANSWER_SECONDS = 900.0
+"""For the answer. Copying a part of 5 GiB takes minutes."""
+
+CarryOut = Callable[[str, dict[str, str], BodySource, AccessRecord], Awaitable[Reply]]
+
+
+class Forwarding:
+    """Implements `dwd.api.s3.other_regions.OtherRegions`, and answers them. Make it before the links start."""
+
+    def __init__(self, links: GrpcLinks, federation: Callable[[], Federation | None]) -> None:
+        self._links, self._federation = links, federation
+        self.carry_out: CarryOut | None = None
+        """`S3Server.carry_out`, once there is a server."""
+        links.serve_stream(FORWARD, self._answer)
+
+    def home_of(self, head: RequestHead) -> Region | None:
+        return other_home(head.query[UPLOAD_ID], self._federation()) if UPLOAD_ID in head.query else None
+
+    async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
+        request = pb.ForwardedRequest(
+            method=head.method,
+            target=_raw(f"{head.raw_path}?{head.raw_query}"),
+            headers=_packed(head.sent_headers or head.headers),
+            request_id=record.request_id,
+            client_address=record.sender.address,
+            tls_version=record.sender.tls_version,
+        )
+        async with self._links.stream(home, FORWARD) as stream:
+            _ = await _send(stream, request)
+            reply = await _reply_of(home, stream)
+            if not reply.status:
+                await _send_body(stream, body)
+                reply = await _reply_of(home, stream)
+        record.error, record.s3_error = reply.error, reply.s3_error
+        return Reply(status=reply.status, headers=_unpacked(reply.headers), body=reply.body)
+
+    async def _answer(self, sender: Region, stream: Carrier[bytes]) -> None:
+        if sender.witness:
+            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+        if self.carry_out is None:
+            raise Unavailable("geo.starting", "the node that was asked serves no S3 yet", hint="try again")
+        request = await _next_of(stream)
+        target, headers = _text(request.target), _unpacked(request.headers)
+        if UPLOAD_ID not in (head := parse_head(request.method, target, headers)).query or self.home_of(head):
+            raise InvalidArgument("geo.malformed", "only requests about this region's own uploads are forwarded to it")
+        client = Sender(address=request.client_address, tls_version=request.tls_version)
+        record = AccessRecord(request_id=request.request_id, method=request.method, sender=client)
+        reply = await self.carry_out(target, headers, _ForwardedBody(stream), record)
+        if reply.stream is not None:
+            await reply.stream.aclose()
+            raise InvalidArgument("geo.malformed", "objects are not read this way")
+        told = pb.ForwardedReply(
+            status=reply.status,
+            headers=_packed(reply.headers),
+            body=bytes(reply.body),
+            error=record.error,
+            s3_error=record.s3_error,
+        )
+        async with asyncio.timeout(STALL_SECONDS):
+            await stream.write(told.SerializeToString())
+
+
+class _ForwardedBody:
+    """Implements `BodySource`. A client that expects 100 Continue is told so only once its body is wanted."""
+
+    ready = False
+
+    def __init__(self, stream: Carrier[bytes]) -> None:
+        self._stream, self._is_wanted, self._has_ended = stream, False, False
+
+    async def read(self) -> bytes:
+        if not self._is_wanted:
+            self._is_wanted = True
+            await self._stream.write(pb.ForwardedReply().SerializeToString())
+        piece = b"" if self._has_ended else (await _next_of(self._stream)).piece
+        self._has_ended = not piece
+        return piece
+
+
+async def _send_body(stream: Carrier[bytes], body: BodySource) -> None:
+    """Stops where the other region takes no more: its reply says why. Raises as `BodySource.read` does."""
+    while data := await body.read():
+        for start in range(0, len(data), PIECE_BYTES):
+            if not await _send(stream, pb.ForwardedRequest(piece=data[start : start + PIECE_BYTES])):
+                return
+    _ = await _send(stream, pb.ForwardedRequest())
+
+
+async def _send(stream: Carrier[bytes], message: pb.ForwardedRequest) -> bool:
+    with suppress(DwError, TimeoutError):
+        async with asyncio.timeout(STALL_SECONDS):
+            await stream.write(message.SerializeToString())
+        return True
+    return False
+
+
+async def _next_of(stream: Carrier[bytes]) -> pb.ForwardedRequest:
+    async with body_timeout(STALL_SECONDS):
+        if (message := await stream.read()) is None:
+            raise InvalidArgument("s3.incomplete_body", "the request ended before its body")
+    return pb.ForwardedRequest.FromString(message)
+
+
+async def _reply_of(home: Region, stream: Carrier[bytes]) -> pb.ForwardedReply:
+    why = "no answer"
+    try:
+        async with asyncio.timeout(ANSWER_SECONDS):
+            if (message := await stream.read()) is not None:
+                return pb.ForwardedReply.FromString(message)
+    except (DwError, TimeoutError) as error:
+        why = error.code if isinstance(error, DwError) else why
+    raise OutcomeUnknown("geo.forward_failed", f"the upload began in region {home.name}, which broke off ({why})")
+
+
+def _raw(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
+def _text(raw: bytes) -> str:
+    return raw.decode(errors="surrogateescape")
+
+
+def _packed(headers: Mapping[str, str]) -> list[pb.ForwardedHeader]:
+    return [pb.ForwardedHeader(name=_raw(name), value=_raw(value)) for name, value in headers.items()]
+
+
+def _unpacked(headers: Iterable[pb.ForwardedHeader]) -> dict[str, str]:
+    return {_text(one.name): _text(one.value) for one in headers}

@@ -1,0 +1,393 @@
+"""The S3 listener: HTTP by aiohttp's low-level server, everything else ours.
+
+A request is served in this order: admit (else SlowDown, before its body is read), parse, route, verify
+its signature, ask the seam, handle, answer. A client that asked for `100 Continue` gets it when its body is first
+wanted, thus only after it was admitted and authenticated.
+
+Invariants: every answer carries x-amz-request-id; a connection is kept only when the bytes of the next request can be
+found on it; nothing waits for a client longer than `idle_seconds`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from itertools import chain
+
+from aiohttp import web
+
+from dwd.api.s3 import native_crc64, telemetry
+from dwd.api.s3.access_logs import AccessLogs, access_of
+from dwd.api.s3.authentication import Authenticator, Identity
+from dwd.api.s3.body import BodySource
+from dwd.api.s3.core.head import RequestHead, check_headers, parse_head
+from dwd.api.s3.core.object_headers import check_offered
+from dwd.api.s3.core.query_headers import with_query_headers
+from dwd.api.s3.core.routing import Operation, route
+from dwd.api.s3.cross_origin import preflight, with_cors
+from dwd.api.s3.errors import error_document, error_headers, s3_error
+from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply
+from dwd.api.s3.main_server import MainServer
+from dwd.api.s3.middleware import request_of, run_request
+from dwd.api.s3.operations.table import HANDLERS
+from dwd.api.s3.options import GatewayOptions
+from dwd.api.s3.other_regions import OtherRegions
+from dwd.api.s3.overload import OverloadQueue
+from dwd.api.s3.redirects import redirection
+from dwd.api.s3.reply_writer import send
+from dwd.api.s3.service_level import S3_CLASSES, count_request
+from dwd.api.s3.socket_body import SocketBody
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.admission import Admission
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, Unauthenticated, Unavailable
+from dwd.base.slo.meter import SloMeter
+from dwd.base.validation.rates import Rates
+from dwd.net.http.drain import drain
+from dwd.net.http.http import HttpLimits, HttpServer, can_be_kept, joined_headers, sender_of
+from dwd.net.http.limiter import ConnectionLimiter, grouped
+from dwd.net.http.listener import Listener
+from dwd.net.http.sockets import listening_sockets
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
+from dwd.objects.authentication import Credentials
+from dwd.objects.core.names import BUCKET_NAME, KEY
+from dwd.objects.ports import Objects
+from dwd.runtime.budget import ByteBudget, Lease
+from dwd.runtime.observability import sampling
+from dwd.runtime.observability.refusals import Refusals
+from dwd.runtime.threads import started_pool
+from dwd.runtime.turns import in_turns
+
+HASH_THREADS = 2
+LAST_LOGS_SECONDS = 2.0
+_NO_REPLY = Reply()
+
+_check_bucket_name = lru_cache(maxsize=1_024)(BUCKET_NAME.check)
+"""Remembers the names that passed: most requests name the same few buckets."""
+
+
+class S3Server:
+    """One listener. `start` and `stop` are called once each, on the same event loop."""
+
+    def __init__(
+        self,
+        objects: Objects,
+        credentials: Credentials,
+        clock: Clock,
+        options: GatewayOptions | None = None,
+        main_server: MainServer | None = None,
+        middleware: Middleware | None = None,
+    ) -> None:
+        native_crc64.install()
+        self._objects = objects
+        self._clock = clock
+        self._options = options or GatewayOptions()
+        self._middleware = middleware or Middleware()
+        self._authenticator = Authenticator(credentials, clock, self._options, self._middleware)
+        self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
+        self._executor = started_pool(HASH_THREADS, "dwd-gateway-hash")
+        self._id_prefix = secrets.token_hex(5).upper()
+        self._served = 0
+        places = self._options.requests_max
+        self._places = ByteBudget(clock, places, name="requests in progress", waiting_max=places // 2)
+        self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
+        self._main_server = main_server
+        self.keeps_connections = True
+        """While this is false each answer ends its connection, so that the client comes back to another process."""
+        self.admission: Callable[[], Admission] = lambda: Admission.OPEN
+        """Says whether the node is failed over, or stopping."""
+        self.queue = OverloadQueue(clock)
+        self.other_regions: OtherRegions | None = None
+        self.meter = SloMeter()
+        """Counts the requests against the SLOs."""
+        self._http: HttpServer | None = None
+        self._listener: Listener | None = None
+        self._gate = ConnectionLimiter("s3", self._options.gate, clock)
+        self._refusals = Refusals("s3")
+        self._rates = Rates(self._options.rate) if self._options.rate else None
+        self.logs = AccessLogs(
+            objects, clock, region=self._options.region, keep_seconds=self._options.bucket_log_seconds
+        )
+        """To be set to work where the server runs."""
+
+    @property
+    def clock(self) -> Clock:
+        return self._clock
+
+    @property
+    def active(self) -> int:
+        """Requests in progress."""
+        return self._places.used
+
+    async def start(self) -> int:
+        """Listen; the bound port. Raises Unavailable gateway.cannot_listen."""
+        sockets = await s3_sockets(self._options)
+        _ = self.start_on(sockets)
+        return int(sockets[0].getsockname()[1])
+
+    def start_on(self, sockets: Sequence[socket.socket]) -> Listener:
+        """Serve on sockets that listen already, in the place of `start`."""
+        options = self._options
+        limits = HttpLimits(
+            keep_alive_seconds=options.keep_alive_seconds,
+            linger_seconds=options.linger_seconds,
+            header_line_bytes_max=options.header_line_bytes_max,
+            header_lines_max=options.header_lines_max,
+        )
+        self._http = HttpServer(self._serve, self._malformed, limits)
+        listener = Listener(
+            self._gate,
+            self._http.protocol,
+            host=options.host,
+            port=options.port,
+            clock=self._clock,
+            tls=options.tls,
+            plain_too=options.plain_too,
+            backlog=options.backlog,
+            refusal=self._turned_away(),
+        )
+        listener.start_on(sockets)
+        self._listener = listener
+        return listener
+
+    async def stop(self, grace_seconds: float) -> None:
+        """Drains the connections, and cuts those that are left after `grace_seconds`."""
+        self.keeps_connections, clock = False, self._clock
+        if self._listener is not None and self._http is not None:
+            cut_at = clock.monotonic() + grace_seconds
+            await drain(self._listener, self._gate, self._http, clock, is_late=lambda: clock.monotonic() >= cut_at)
+        if self._main_server is None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LAST_LOGS_SECONDS):
+                    await self.logs.deliver()
+        self._unwatch()
+        self._executor.shutdown(wait=False, cancel_futures=True)
+
+    async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
+        started = self._clock.monotonic()
+        record = AccessRecord(request_id=self._next_id(), method=request.method, sender=sender_of(request))
+        headers = joined_headers(request)
+        body = SocketBody(
+            request,
+            expects_continue=headers.get("expect", "").lower() == "100-continue",
+            idle_seconds=self._options.idle_seconds,
+        )
+        reply = _NO_REPLY
+        record.trace = sampling.begin_request(self._clock)
+        place = self._places.take_now(1) or await self._wait_for_place(request)
+        try:
+            queues = self.queue.applies(self.active) and self.admission() is Admission.OPEN
+            answer = self._reply_in_turn if queues else self._reply
+            reply = await answer(request, headers, body, record) if place else self._shed(request, record)
+            if "origin" in headers:
+                reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
+            stays = self.keeps_connections and self.admission() is Admission.OPEN
+            close = not stays or body.withheld or body.silent or not can_be_kept(request, headers)
+            record.status = reply.status
+            return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
+        finally:
+            try:
+                record.bytes_in = body.received
+                seconds = self._clock.monotonic() - started
+                telemetry.finished(record, seconds, self._clock, log=self._options.access_log)
+                if record.bucket or request.raw_path != "/" or "authorization" in headers:  # else it is a probe
+                    count_request(self.meter, record, seconds, S3_CLASSES)
+                if reply.touched or self.logs.is_wanted(record.bucket):
+                    access = access_of(request, record, reply, seconds, self._clock.unix_ms())
+                    await in_turns(self.logs.note(access, reply.touched))
+            finally:
+                if place:
+                    place.give()
+
+    async def _wait_for_place(self, request: web.BaseRequest) -> Lease | None:
+        """A client that is refused asks again, which costs more than its waiting. Methods take turns."""
+        try:
+            place = await self._places.take(
+                1, deadline=self._places.soon(self._options.place_seconds), line=request.method
+            )
+        except Busy:
+            return None
+        if request.transport is None:  # the client gave up, and may have sent something newer since
+            place.give()
+            return None
+        return place
+
+    def _shed(self, request: web.BaseRequest, record: AccessRecord) -> Reply:
+        telemetry.shed()
+        return self._refuse(Busy("s3.slow_down", "Please reduce your request rate."), request.raw_path, record)
+
+    async def _reply_in_turn(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> Reply:
+        async with self.queue.turn(request.method):
+            if request.transport is None:  # the client gave up, and may have sent something newer since
+                return self._shed(request, record)
+            return await self._reply(request, headers, body, record)
+
+    async def _reply(
+        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
+    ) -> Reply:
+        try:
+            self._admit()
+            _check_size(request, self._options)
+            return await self._handle(request.raw_path, headers, body, record)
+        except DwError as error:
+            return self._refuse(error, request.raw_path, record)
+        except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
+            telemetry.failed(record.request_id, error)
+            return self._refuse(DwError("gateway.failed", "internal error"), request.raw_path, record)
+
+    def _admit(self) -> None:
+        if self.admission() is Admission.CLOSED:
+            raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
+
+    async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        """Answer a request that a worker process or another region has admitted. That one sends and logs the answer."""
+        try:
+            return await self._handle(target, headers, body, record)
+        except DwError as error:
+            return self._refuse(error, target, record)
+
+    async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        head = parse_head(record.method, target, headers, self._options.domains)
+        record.bucket, record.key = head.bucket[:64], head.key
+        if head.pairs:
+            head = with_query_headers(head)
+        operation = route(head)
+        record.head, record.operation = head, operation.value
+        if self._main_server is not None and self._main_server.is_needed(head, operation):
+            return await self._main_server.carry_out(target, headers, body, record)
+        if operation is Operation.PREFLIGHT:
+            return preflight(self._objects, head)
+        request = request_of(head, operation, record)
+        identity: Identity | None = None
+        if self._main_server is not None:
+            with suppress(Unauthenticated):  # the daemon refuses it, and so counts it at once
+                identity = await self._authenticator.authenticate(head, record.sender, request)
+            if identity is None or self._main_server.suspects(request):
+                return await self._main_server.carry_out(target, headers, body, record)
+        return await run_request(
+            self._middleware, request, self._work(head, operation, body, record, request, identity)
+        )
+
+    async def _work(
+        self,
+        head: RequestHead,
+        operation: Operation,
+        body: BodySource,
+        record: AccessRecord,
+        request: Request,
+        identity: Identity | None,
+    ) -> Reply:
+        identity = identity or await self._authenticator.authenticate(head, record.sender, request)
+        record.caller, record.facts = identity.caller.user, identity.caller.facts
+        if self._rates is not None:
+            try:
+                await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
+            except Busy:
+                request.refused = True
+                raise
+        if head.bucket:
+            _check_bucket_name(head.bucket)
+        if head.key:
+            KEY.check(head.key)
+        check_headers(head.headers)
+        check_offered(head.headers)
+        if operation is not Operation.POST_OBJECT:  # only the form says who sends what
+            await self._middleware.admit(request)
+        if self.other_regions is not None and (home := self.other_regions.home_of(head)):
+            return await self.other_regions.forward(home, head, body, record)
+        exchange = Exchange(
+            head=head,
+            operation=operation,
+            identity=identity,
+            authenticator=self._authenticator,
+            source=body,
+            objects=self._objects,
+            clock=self._clock,
+            options=self._options,
+            filling=self._filling,
+            executor=self._executor,
+            middleware=self._middleware,
+            request=request,
+        )
+        try:
+            return await HANDLERS[operation](exchange)
+        except DwError as error:
+            if (onward := redirection(exchange, error)) is None:
+                raise
+            raise onward from error
+
+    async def keep_rate(self, caller: str) -> None:
+        """Raises Busy. Comes after the signature is verified, so that nobody can use up the rate of another."""
+        if self._rates is not None and (error := self._rates.refusal(caller, self._clock.monotonic(), "s3.slow_down")):
+            telemetry.limited()
+            raise error
+
+    def _refuse(self, error: DwError, target: str, record: AccessRecord) -> Reply:
+        answer = s3_error(error)
+        record.error, record.s3_error = error.code, answer.code
+        self._refusals.note(error, caller=record.caller, request=record.request_id)
+        resource = target.partition("?")[0]
+        document = error_document(error, answer, resource=resource, request_id=record.request_id)
+        return Reply(
+            status=answer.status, headers={"Content-Type": XML_TYPE, **error_headers(error, answer)}, body=document
+        )
+
+    def _malformed(self) -> web.StreamResponse:
+        """Of bytes that are not HTTP, or whose head is over the limits."""
+        error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its head is too large.")
+        record = AccessRecord(request_id=self._next_id(), method="")
+        reply = self._refuse(error, "", record)
+        response = web.Response(
+            status=reply.status,
+            body=bytes(reply.body),
+            headers={**reply.headers, "x-amz-request-id": record.request_id},
+        )
+        response.force_close()
+        record.status = reply.status
+        telemetry.finished(record, 0.0, self._clock, log=self._options.access_log)
+        return response
+
+    def _turned_away(self) -> bytes:
+        """What is written to a connection that finds no place, whatever it was going to ask."""
+        error = Busy("s3.slow_down", "Please reduce your request rate.")
+        document = error_document(error, s3_error(error), resource="", request_id=self._next_id())
+        head = (
+            f"HTTP/1.1 503 Slow Down\r\nContent-Type: {XML_TYPE}\r\nContent-Length: {len(document)}\r\n"
+            "Retry-After: 1\r\nConnection: close\r\n\r\n"
+        )
+        return head.encode() + document
+
+    def _next_id(self) -> str:
+        self._served += 1
+        return f"{self._id_prefix}{self._served:010X}"
+
+
+def _check_size(request: web.BaseRequest, options: GatewayOptions) -> None:
+    size = len(b"".join(chain.from_iterable(request.raw_headers)))
+    if size > options.header_bytes_max:
+        raise InvalidArgument(
+            "s3.head_too_large",
+            "Your request header section exceeds the maximum allowed size",
+            max_size_allowed=options.header_bytes_max,
+        )
+    if size > options.gate.head_bytes_max:
+        raise InvalidArgument("s3.bad_http", "The head of the request is too large.")
+
+
+async def s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
+    """Listen as `listening_sockets` does. Raises Unavailable gateway.cannot_listen."""
+    try:
+        return await listening_sockets(options.host, options.port, options.backlog, copies=copies)
+    except OSError as error:
+        raise Unavailable(
+            "gateway.cannot_listen",
+            f"cannot listen on {options.host}:{options.port}: {error.strerror}",
+            hint="another process may use the port; set the S3 port in the configuration",
+        ) from error

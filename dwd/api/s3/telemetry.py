@@ -1,0 +1,176 @@
+"""What is counted and logged of every request. Keys of objects are logged, secrets and signatures never come here."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.base.clock import Clock
+from dwd.net.http.http import Sender
+from dwd.objects.access.facts import RequestFacts
+from dwd.runtime.observability import metrics, sampling
+from dwd.runtime.observability.busiest import BUCKETS
+from dwd.runtime.observability.logs import UNLIMITED
+from dwd.runtime.observability.metrics import Audience, Exemplar
+from dwd.runtime.observability.tracing import Attribute, Recording
+
+_REQUESTS = metrics.counter(
+    "dwd.gateway.requests",
+    "S3 requests answered",
+    "{request}",
+    labels=("operation", "status"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = metrics.histogram(
+    "dwd.gateway.request.duration",
+    "From the head of a request to the end of its answer",
+    "s",
+    labels=("operation",),
+    needed_by=Audience.ON_CALL,
+)
+_BYTES_IN = metrics.counter("dwd.gateway.received", "Body bytes received", "By", needed_by=Audience.PLANNERS)
+_BYTES_OUT = metrics.counter("dwd.gateway.sent", "Body bytes sent", "By", needed_by=Audience.PLANNERS)
+_SHED = metrics.counter("dwd.gateway.shed", "Requests told to slow down", "{request}", needed_by=Audience.ON_CALL)
+_LIMITED = metrics.counter(
+    "dwd.gateway.limited", "Requests over the rate of their caller", "{request}", needed_by=Audience.OWNERS
+)
+_ABORTED = metrics.counter(
+    "dwd.gateway.aborted", "Answers broken off after their head", "{request}", needed_by=Audience.ON_CALL
+)
+IN_FLIGHT = metrics.gauge("dwd.gateway.in_flight", "S3 requests being served", "{request}", needed_by=Audience.ON_CALL)
+_BUCKET_REQUESTS = metrics.counter(
+    "dwd.gateway.bucket.requests",
+    "S3 requests by bucket, and by outcome: ok, refused (4xx) or failed (5xx)",
+    "{request}",
+    labels=("bucket", "outcome"),
+    needed_by=Audience.OWNERS,
+)
+_BUCKET_SECONDS = metrics.histogram(
+    "dwd.gateway.bucket.request.duration",
+    "Time of S3 requests by bucket",
+    "s",
+    (0.005, 0.025, 0.1, 0.5, 2.5, 10.0),
+    labels=("bucket",),
+    needed_by=Audience.OWNERS,
+)
+_BUCKET_IN = metrics.counter(
+    "dwd.gateway.bucket.received", "Body bytes received, by bucket", "By", labels=("bucket",), needed_by=Audience.OWNERS
+)
+_BUCKET_OUT = metrics.counter(
+    "dwd.gateway.bucket.sent", "Body bytes sent, by bucket", "By", labels=("bucket",), needed_by=Audience.OWNERS
+)
+
+ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
+"""These refusals save disk space, and anybody can cause them. A line for each would use up what they save."""
+_LOG = structlog.get_logger("dwd.gateway")
+
+
+@dataclass(slots=True, kw_only=True)
+class AccessRecord:
+    """One request as the access log shows it; filled while it is served."""
+
+    request_id: str
+    method: str
+    sender: Sender = field(default_factory=Sender)
+    operation: str = "unknown"
+    caller: str = ""
+    bucket: str = ""
+    key: str = ""
+    status: int = 0
+    error: str = ""
+    s3_error: str = ""
+    broken: str = ""
+    """The code of the error by which this node, and not the client, broke the answer off."""
+    head: RequestHead | None = None
+    """Set once the operation is known."""
+    facts: RequestFacts | None = None
+    """Set once the caller is known."""
+    bytes_in: int = 0
+    bytes_out: int = 0
+    trace: Recording | None = None
+    """Set while the request is traced."""
+
+
+def shed() -> None:
+    _SHED.add(1)
+
+
+def limited() -> None:
+    _LIMITED.add(1)
+
+
+def aborted(request_id: str, reason: str) -> None:
+    _ABORTED.add(1)
+    _LOG.info("answer broken off", request_id=request_id, reason=reason)
+
+
+def failed(request_id: str, error: BaseException) -> None:
+    """A bug, or memory rot: nothing a client did."""
+    _LOG.error("request failed", request_id=request_id, exc_info=error)
+
+
+def exemplar_of(record: AccessRecord, door: str, seconds: float, clock: Clock) -> Exemplar | None:
+    """Ends the request's trace. While tracing is on, only requests whose traces are kept become exemplars."""
+    if record.trace is None:
+        return Exemplar(seconds, clock.unix_ms(), record.request_id, "")
+    attributes: dict[str, Attribute] = {
+        "dwd.request_id": record.request_id,
+        "dwd.bucket": record.bucket if record.bucket.isascii() else "",
+        "dwd.error": record.error if record.status >= 400 else "",
+        "http.request.method": record.method,
+        "http.response.status_code": record.status,
+        "http.request.body.size": record.bytes_in,
+        "http.response.body.size": record.bytes_out,
+    }
+    broken_off = record.status < 400 and record.error
+    trace_id = sampling.end_request(
+        record.trace,
+        f"{door}.{record.operation}",
+        attributes,
+        request_id=record.request_id,
+        error="gateway.aborted" if broken_off else record.error if record.status >= 500 else "",
+        body_bytes=record.bytes_in + record.bytes_out,
+    )
+    return Exemplar(seconds, clock.unix_ms(), record.request_id, trace_id) if trace_id else None
+
+
+def finished(record: AccessRecord, seconds: float, clock: Clock, *, log: bool) -> None:
+    _REQUESTS.add(1, operation=record.operation, status=record.status)
+    _SECONDS.record(seconds, exemplar_of(record, "gateway", seconds, clock), operation=record.operation)
+    if record.bucket:
+        BUCKETS.review(clock.monotonic())
+        _count_for_bucket(record, seconds)
+    if record.bytes_in:
+        _BYTES_IN.add(record.bytes_in)
+    if record.bytes_out:
+        _BYTES_OUT.add(record.bytes_out)
+    if log or (record.status >= 500 and record.error not in ONLY_COUNTED):
+        _LOG.info(
+            "access",
+            request_id=record.request_id,
+            caller=record.caller,
+            op=record.operation,
+            method=record.method,
+            bucket=record.bucket,
+            key=record.key,
+            status=record.status,
+            error=record.error,
+            bytes_in=record.bytes_in,
+            bytes_out=record.bytes_out,
+            ms=round(seconds * 1_000, 2),
+            **{UNLIMITED: log},
+        )
+
+
+def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
+    """Only a success proves that the bucket exists. A name that a stranger makes up never becomes a label."""
+    outcome = "ok" if 200 <= record.status < 400 else "failed" if record.status >= 500 else "refused"
+    bucket = BUCKETS.label(record.bucket, 1 if outcome == "ok" or BUCKETS.knows(record.bucket) else 0)
+    _BUCKET_REQUESTS.add(1, bucket=bucket, outcome=outcome)
+    _BUCKET_SECONDS.record(seconds, bucket=bucket)
+    if record.bytes_in:
+        _BUCKET_IN.add(record.bytes_in, bucket=bucket)
+    if record.bytes_out:
+        _BUCKET_OUT.add(record.bytes_out, bucket=bucket)

@@ -1,0 +1,69 @@
+"""Dots and version vectors: which write this is, and which writes it had seen.
+
+    dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
+
+A dot is a stamp that no other region can make. Dots therefore order all writes, by time and then by region, and name
+versions in every region alike. A vector is the newest dot of each region, sorted by region. No region has the
+number 0: that entry says up to which write the key was deleted (`dwd.base.crdt.resolutions.before_deletion`).
+
+Invariant: a dot is above every dot that its maker had made or merged. So a write wins over all that it has seen, even
+where its region's clock is behind.
+Source: Kulkarni et al. 2014, "Logical physical clocks"; Almeida et al. 2014, "Scalable and accurate causality
+tracking".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import RegionId, Stamp, stamp_ms
+
+REGION_BITS = 8
+REGION_ID_MAX = (1 << REGION_BITS) - 1
+SKEW_MS_MAX = 500
+"""How far a dot of another region may be ahead of the clock here."""
+
+Vector = tuple[Stamp, ...]
+
+
+def dot_at(stamp: int, region: RegionId) -> Stamp:
+    """Returns the region's dot for what was written at `stamp`, before it had dots."""
+    return Stamp(stamp & ~REGION_ID_MAX | region)
+
+
+def lowest_dot(region: RegionId) -> Stamp:
+    """Returns a dot of the region that is below those of all writes."""
+    return dot_at(1 << REGION_BITS, region)
+
+
+def next_dot(newest: int, now: Stamp, region: RegionId) -> Stamp:
+    """Returns the dot of a write at `now`. `newest` is the highest dot that was made or merged here."""
+    return dot_at(max(newest, now) + (1 << REGION_BITS), region)
+
+
+def region_of(dot: int) -> RegionId:
+    """Returns the region that made the dot."""
+    return RegionId(dot & REGION_ID_MAX)
+
+
+def vector_of(dots: Iterable[Stamp]) -> Vector:
+    """Returns the least vector that covers all these dots."""
+    newest = {region_of(dot): dot for dot in sorted(dots)}
+    return tuple(newest[region] for region in sorted(newest))
+
+
+def covers(vector: Vector, dot: Stamp) -> bool:
+    """Returns whether the vector has seen the write."""
+    return any(region_of(entry) == region_of(dot) and entry >= dot for entry in vector)
+
+
+def require_in_time(dot: Stamp, now: Stamp) -> None:
+    """Raises Unavailable geo.clock_ahead for a dot from the future: merging it would drag the clock here along."""
+    ahead_ms = stamp_ms(dot) - stamp_ms(now)
+    if ahead_ms > SKEW_MS_MAX:
+        raise Unavailable(
+            "geo.clock_ahead",
+            f"a change is stamped {ahead_ms / 1000:.1f} s ahead of the clock of the region that is to take it",
+            hint="set the clocks of both regions; the change is taken once its time has come",
+        )

@@ -1,0 +1,35 @@
+"""Digests that tell whether two regions hold the same, and where they differ.
+
+A key belongs to one of `LEAVES` leaves by its hash, so regions agree on leaves however their shards are cut. A leaf's
+digest is the sum of those of its versions: a write changes it without reading the others, and shards add theirs up.
+Tombstones count for nothing, because regions collect them at different times.
+
+Hazard: sums find accidents. They are no defence against a region that lies.
+Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing" (AdHash).
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import zlib
+
+from dwd.base.crdt.register import Register
+
+FANOUT = 64
+LEAVES = FANOUT * FANOUT
+DIGEST_BYTES = 16
+MODULUS = 1 << 8 * DIGEST_BYTES
+
+
+def leaf_of(key: bytes) -> int:
+    """Returns the leaf of a key, below LEAVES."""
+    return zlib.crc32(key) % LEAVES
+
+
+def digest_of(key: bytes, slot: int, register: Register, etag: str) -> int:
+    """Returns what one version adds to its leaf, below MODULUS."""
+    if register.deleted:
+        return 0
+    told = json.dumps([slot, register.dot, register.notes.seen, etag]).encode()
+    return int.from_bytes(hashlib.blake2b(told + key, digest_size=DIGEST_BYTES).digest())

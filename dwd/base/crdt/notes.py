@@ -1,0 +1,74 @@
+"""An observed-remove map of names to texts: the tags and locks of a version, or the settings of a bucket.
+
+An edit removes the notes that it has seen, and no others. So concurrent edits of different names both hold, and setting
+a name wins over removing it. Concurrent values of one name stand side by side until an edit has seen them all.
+
+Most versions are never edited. They have `UNEDITED`, which takes no room and loses every merge.
+
+Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.base.crdt.clock import Vector, covers, vector_of
+from dwd.base.ids import Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class Note:
+    """One value of a name, and the edit that set it."""
+
+    name: str
+    dot: Stamp
+    value: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notes:
+    """`kept` are sorted by name and dot. `seen` covers every edit so far, also those whose notes are gone."""
+
+    kept: tuple[Note, ...] = ()
+    seen: Vector = ()
+
+    def values(self, name: str) -> tuple[str, ...]:
+        """Returns the values of a name, the latest last."""
+        return tuple(note.value for note in self.kept if note.name == name)
+
+
+UNEDITED = Notes()
+
+
+def edit_notes(notes: Notes, changes: Mapping[str, str | None], dot: Stamp) -> Notes:
+    """Returns the notes after an edit that sets these names. None removes a name."""
+    stay = [note for note in notes.kept if note.name not in changes]
+    new = [Note(name=name, dot=dot, value=value) for name, value in changes.items() if value is not None]
+    return _notes([*stay, *new], (*notes.seen, dot))
+
+
+def merge_notes(one: Notes, other: Notes) -> Notes:
+    """Returns all notes but those that one side has seen and removed."""
+    return _notes(_surviving(one, other) | _surviving(other, one), (*one.seen, *other.seen))
+
+
+def notes_to_json(notes: Notes) -> list[Any]:
+    """Returns the form that tables keep: [seen, [[name, dot, value], ...]]."""
+    return [notes.seen, [(note.name, note.dot, note.value) for note in notes.kept]]
+
+
+def notes_from_json(form: list[Any]) -> Notes:
+    """Undoes `notes_to_json`."""
+    seen, kept = form
+    return Notes(kept=tuple(Note(name=name, dot=dot, value=value) for name, dot, value in kept), seen=tuple(seen))
+
+
+def _surviving(own: Notes, other: Notes) -> set[Note]:
+    shared = set(other.kept)
+    return {note for note in own.kept if note in shared or not covers(other.seen, note.dot)}
+
+
+def _notes(kept: Iterable[Note], seen: Iterable[Stamp]) -> Notes:
+    return Notes(kept=tuple(sorted(kept)), seen=vector_of(seen))

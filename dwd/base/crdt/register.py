@@ -1,0 +1,99 @@
+"""The register of one version of a key: which write holds there, and what that write had seen.
+
+The write with the highest rank wins. Vectors do not decide that: they tell whether the winner knew what it replaces.
+
+Invariant: a write keeps the vector that it was made with. Were vectors joined in a merge, a winner would come to the
+loser's region claiming to have seen the loser, whose bytes would then go without a trace.
+Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", 3.2.1.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.base.crdt.clock import Vector, covers, lowest_dot, region_of, vector_of
+from dwd.base.crdt.notes import UNEDITED, Notes, merge_notes
+from dwd.base.ids import Stamp
+
+NO_DOT = Stamp(0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ruling:
+    """The writes of clients behind a write that a strategy made (`dwd.base.crdt.resolutions`)."""
+
+    winner: Stamp
+    """The write that had won by its dot."""
+    seen: Vector
+    """What that write had seen."""
+    origin: Stamp
+    """The write that the ruling counts as."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """The write that keeps the contents of a closed conflict record. Its key is the record's, followed by `suffix`."""
+
+    suffix: str
+    dot: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Register:
+    """A write, or with `deleted` a tombstone."""
+
+    dot: Stamp
+    vector: Vector = ()
+    """The writes and edits that it replaced, directly or not."""
+    deleted: bool = False
+    notes: Notes = UNEDITED
+    lost_to: Stamp = NO_DOT
+    """In a conflict record, the first write of a client that displaced this one."""
+    ruling: Ruling | None = None
+    replacement: Replacement | None = None
+    """In the tombstone of a conflict record, the write that a region needs before it drops the record."""
+
+    @property
+    def dated(self) -> Stamp:
+        """The dot of the client's write: its own, or the one beneath a ruling."""
+        return self.dot if self.ruling is None else self.ruling.winner
+
+    @property
+    def rank(self) -> tuple[Stamp, Stamp]:
+        """Its place among the writes of its slot. Rulings stand between their winner and the next client's write."""
+        return self.dated, self.dot
+
+    @property
+    def is_unvoted(self) -> bool:
+        """Whether this conflict record lost to no write: old disks took it without a vote into a strong bucket."""
+        return self.lost_to == lowest_dot(region_of(self.dot))
+
+    @property
+    def newest(self) -> Stamp:
+        """The highest dot in it."""
+        return max((self.dot, *self.notes.seen))
+
+
+def overwrite(old: Register | None, dot: Stamp, *, deleted: bool = False) -> Register:
+    """Returns the register after a write in this region."""
+    seen = () if old is None else vector_of((old.dot, *old.vector, *old.notes.seen))
+    return Register(dot=dot, vector=seen, deleted=deleted)
+
+
+def merge(here: Register | None, there: Register) -> Register:
+    """Returns the winner. The same write keeps the edits of both sides."""
+    if here is None or here.rank < there.rank:
+        return there
+    if here.rank > there.rank or here == there:
+        return here
+    return replace(here, notes=merge_notes(here.notes, there.notes), lost_to=min(here.lost_to, there.lost_to))
+
+
+def needs_content(here: Register | None, there: Register) -> bool:
+    """Returns whether merging takes the bytes of the other side."""
+    return not there.deleted and (here is None or here.rank < there.rank)
+
+
+def displaces(winner: Register, loser: Register) -> bool:
+    """Returns whether the winner replaces something that its writer had not seen: a conflict."""
+    return not loser.deleted and winner.rank > loser.rank and not covers(winner.vector, loser.dot)

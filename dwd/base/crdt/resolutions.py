@@ -1,0 +1,84 @@
+"""Builds resolution writes, by which a conflict strategy replaces the winner of a conflict.
+
+A resolution has its own dot, but ranks as the client write beneath it, however late it is made. So every write or
+deletion that beats the winner also beats the resolution, even one that is still in flight from another region.
+
+A client's deletion of the conflicting version may lose to the same winner. It then leaves a trace among the key's
+conflict records. No resolution restores what a trace has seen, and one that came too early is retracted.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.crdt.clock import covers, dot_at, vector_of
+from dwd.base.crdt.register import Register, Ruling, overwrite
+from dwd.base.ids import RegionId, Stamp
+
+_DELETIONS = RegionId(0)
+"""The entry of a vector that holds the time of the newest deleted write. Earlier releases pass it on like any other."""
+
+
+def overrule(current: Register, dot: Stamp, *, restored: Register | None = None, deleted: bool = False) -> Register:
+    """Returns a resolution that replaces `current`. It counts as the write `restored`, or else as the winner."""
+    origin, made = current.dated if restored is None else origin_of(restored), overwrite(current, dot, deleted=deleted)
+    return replace(made, vector=vector_of((*made.vector, origin)), ruling=replace(_behind(current), origin=origin))
+
+
+def expire(current: Register, dot: Stamp) -> Register:
+    """Returns a tombstone that has seen `current` as a client's would, but loses against every younger write."""
+    made = overwrite(current, dot, deleted=True)
+    return replace(made, ruling=Ruling(winner=current.dated, seen=made.vector, origin=dot))
+
+
+def before_deletion(current: Register) -> Register:
+    """Marks the vector of a write that is about to be deleted. Its tombstone and all later writes inherit the mark."""
+    return replace(current, vector=vector_of((*current.vector, dot_at(current.dot, _DELETIONS))))
+
+
+def follows_deletion(register: Register, dot: Stamp) -> bool:
+    """Returns whether the key was deleted on the way from the write `dot` to the register."""
+    return has_seen(register, dot) and has_seen(register, dot_at(dot, _DELETIONS))
+
+
+def trace_of(deletion: Register, winner: Register) -> Register | None:
+    """Returns what must be remembered of a deletion that loses. None where the winner had seen all that it had."""
+    seen = _behind(deletion).seen
+    if all(has_seen(winner, dot) for dot in seen):
+        return None
+    return Register(dot=deletion.dot, vector=seen, deleted=True)
+
+
+def has_seen(register: Register, dot: Stamp) -> bool:
+    """Returns whether the client behind the register had seen the write."""
+    return covers(_behind(register).seen, dot)
+
+
+def restores(register: Register) -> bool:
+    """Returns whether the register holds a conflicting version instead of the winner."""
+    return not register.deleted and origin_of(register) != register.dated
+
+
+def puts_aside(ruling: Register, current: Register) -> bool:
+    """Returns whether a strategy has put another client's write in the place of this one."""
+    return not ruling.deleted and ruling.dated == current.dated and origin_of(ruling) != origin_of(current)
+
+
+def missed_edits(ruling: Register, winner: Register) -> bool:
+    """Returns whether a strategy replaced this winner without having seen all edits of its tags and access."""
+    replaces = not ruling.deleted and ruling.dated == winner.dated
+    return replaces and not all(covers(ruling.vector, dot) for dot in winner.notes.seen)
+
+
+def origin_of(register: Register) -> Stamp:
+    """Returns the dot of the client's write that the register holds."""
+    return _behind(register).origin
+
+
+def is_overtaken(loser: Register, current: Register) -> bool:
+    """Returns whether a client wrote or deleted the key after it had seen a side of the conflict."""
+    return any(has_seen(current, dot) for dot in (loser.lost_to, loser.dated, origin_of(loser)))
+
+
+def _behind(register: Register) -> Ruling:
+    return register.ruling or Ruling(winner=register.dot, seen=register.vector, origin=register.dot)

@@ -1,0 +1,1 @@
+"""File formats that the daemon, dwctl and the offline verifiers share."""

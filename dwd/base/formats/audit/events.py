@@ -1,0 +1,137 @@
+"""Encodes audit events. An event is what somebody did or tried, as reported by the API that served the request.
+
+    u8 version = 1 | u64 at_ms | 16 x u16 length | 16 texts in UTF-8          numbers are big-endian
+
+The texts are the fields of `AuditEvent` from `kind` on, in their order.
+
+Invariant: an event has one encoding, and `encode_event(decode_event(body)) == body`.
+Hazard: nothing here looks for secrets. The caller must leave out secrets and the contents of objects.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from dataclasses import fields
+from enum import StrEnum
+from itertools import accumulate, pairwise
+from operator import attrgetter
+
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.errors import Corrupt
+from dwd.base.fast_dataclass import fast_dataclass
+
+VERSION = 1
+TEXT_BYTES_MAX = 24_576
+"""A longer text is cut, and ends with the SHA-256 of the whole. The largest bucket policy fits."""
+
+
+class Kind(StrEnum):
+    ADMIN = "admin"
+    """An administrative action, including a change of a bucket or its policy through S3."""
+    SIGN_IN = "sign-in"
+    KEY_USE = "key-use"
+    READ = "read"
+    WRITE = "write"
+    SYSTEM = "system"
+    """What the cluster did by itself: a lockout, a self-test, a note about lost events."""
+
+
+class Outcome(StrEnum):
+    OK = "ok"
+    REFUSED = "refused"
+    """The caller was not known, or was not allowed."""
+    FAILED = "failed"
+    BEGUN = "begun"
+    """The action was allowed and is about to run. A later record with the same request id gives its outcome."""
+
+
+@fast_dataclass
+class AuditEvent:
+    """One action or attempt. A field that does not apply is empty."""
+
+    at_ms: int
+    """Unix milliseconds, by the clock of the node that saw it."""
+    kind: Kind
+    outcome: Outcome
+    action: str
+    """Such as "s3:PutObject" or "admin:CreateUser"."""
+    door: str = ""
+    """Such as "s3", "rest", "admin" or "console"."""
+    user: str = ""
+    credential: str = ""
+    """The id of the access key, token or session, never its secret."""
+    certificate: str = ""
+    address: str = ""
+    """The caller's IP address, without a port."""
+    bucket: str = ""
+    target: str = ""
+    """The key of the object, or the name of whatever else was acted on."""
+    request_id: str = ""
+    code: str = ""
+    """The code of the error, unless the outcome is good."""
+    purpose: str = ""
+    before: str = ""
+    after: str = ""
+    detail: str = ""
+
+
+TEXT_FIELDS = tuple(field.name for field in fields(AuditEvent))[1:]
+
+ACT_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
+_MADE_HERE = frozenset({"kind", "outcome", "certificate", "request_id"})
+"""No caller chooses these. An id that looks like a card number by chance must still lead to its lines in the log."""
+_texts = attrgetter(*TEXT_FIELDS)
+_free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _MADE_HERE))
+
+
+def encode_event(act: AuditEvent) -> bytes:
+    """Returns the canonical bytes. Invalid Unicode is escaped with backslashes.
+
+    Card numbers are masked, because nothing can ever be removed from the audit log.
+    """
+    texts = _texts(act)
+    free = "\n".join(_free_texts(act))
+    if mask_card_numbers(free) != free:
+        texts = tuple(
+            text if name in _MADE_HERE else mask_card_numbers(text)
+            for name, text in zip(TEXT_FIELDS, texts, strict=True)
+        )
+    joined = "".join(texts)
+    if joined.isascii() and len(joined) <= TEXT_BYTES_MAX:
+        return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, texts)) + joined.encode()
+    encoded = [_bounded(text.encode(errors="backslashreplace")) for text in texts]
+    return ACT_HEAD.pack(VERSION, act.at_ms, *map(len, encoded)) + b"".join(encoded)
+
+
+def decode_event(body: bytes) -> AuditEvent:
+    """Raises Corrupt for bytes that `encode_event` cannot have produced."""
+    at_ms, (kind, outcome, *texts) = split_event(body)
+    try:
+        rest = dict(zip(TEXT_FIELDS[2:], texts, strict=True))
+        return AuditEvent(at_ms=at_ms, kind=Kind(kind), outcome=Outcome(outcome), **rest)
+    except ValueError as error:
+        raise _malformed() from error
+
+
+def split_event(body: bytes) -> tuple[int, list[str]]:
+    """Returns an event's time, and its texts in the order of `TEXT_FIELDS`. Raises Corrupt."""
+    try:
+        version, at_ms, *lengths = ACT_HEAD.unpack_from(body)
+        ends = list(accumulate(lengths, initial=ACT_HEAD.size))
+        if version != VERSION or ends[-1] != len(body) or max(lengths) > TEXT_BYTES_MAX:
+            raise _malformed()
+        return at_ms, [body[start:end].decode() for start, end in pairwise(ends)]
+    except (struct.error, UnicodeDecodeError) as error:
+        raise _malformed() from error
+
+
+def _bounded(text: bytes) -> bytes:
+    if len(text) <= TEXT_BYTES_MAX:
+        return text
+    ending = b"... sha256:" + hashlib.sha256(text).hexdigest().encode()
+    return text[: TEXT_BYTES_MAX - len(ending)].decode(errors="ignore").encode() + ending
+
+
+def _malformed() -> Corrupt:
+    return Corrupt("audit.malformed", "these bytes are no act of the audit trail")

@@ -1,0 +1,65 @@
+"""A record is an act with its place in the chain.
+
+    u8 version = 1 | u64 sequence | u64 stamp | u64 node | 32 bytes previous | the act      numbers are big-endian
+
+A record's hash is the SHA-256 of a zero byte and these bytes. So it covers every field, and it is the record's leaf in
+the Merkle tree as well.
+
+Source: RFC 9162, section 2.1.1, for the zero byte.
+"""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import field
+from hashlib import sha256
+
+from dwd.base.fast_dataclass import fast_dataclass
+from dwd.base.formats.audit.events import AuditEvent, decode_event
+from dwd.base.ids import NodeId, Stamp
+
+VERSION = 1
+HASH_BYTES = 32
+GENESIS = bytes(HASH_BYTES)
+"""What the first record, and the first root, name as the one before."""
+
+_LEAF_HEAD = struct.Struct(">xBQQQ32s")
+
+
+@fast_dataclass
+class Record:
+    sequence: int
+    """The first record has 1, and no number is left out."""
+    stamp: Stamp
+    """When the trail took the record. Stamps never fall, while the times of acts may."""
+    node: NodeId
+    """The node that told the act."""
+    previous: bytes
+    body: bytes
+    """The act, as `encode_act` makes it."""
+    hash: bytes
+    _act: AuditEvent | None = field(default=None, init=False, compare=False, repr=False)
+
+    @property
+    def act(self) -> AuditEvent:
+        """Decodes the body at its first use. Raises Corrupt."""
+        if (act := self._act) is None:
+            object.__setattr__(self, "_act", act := decode_event(self.body))
+        return act
+
+
+def record_hash(sequence: int, stamp: int, node: int, previous: bytes, body: bytes) -> bytes:
+    return sha256(_LEAF_HEAD.pack(VERSION, sequence, stamp, node, previous) + body).digest()
+
+
+def chained(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: bytes) -> Record:
+    """Returns the record of these fields, with its hash."""
+    digest = record_hash(sequence, stamp, node, previous, body)
+    return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)
+
+
+def decode_record(encoded: bytes, digest: bytes) -> Record:
+    """Returns the record of a hash that was verified, and of the bytes that it is made of."""
+    _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
+    body = encoded[_LEAF_HEAD.size :]
+    return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)

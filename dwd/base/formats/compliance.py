@@ -1,0 +1,121 @@
+"""Defines compliance frameworks, checks, their states, and the protocol that a package implements to add a check.
+
+Hazard: the names of frameworks, checks and states appear in stored histories and in reports. They must not change.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Protocol
+
+from dwd.base.errors import DwError
+from dwd.base.units import format_time
+
+REFUSAL = "compliance.refused."
+"""The code of an enforcer's refusal is this, followed by the id of its check."""
+PURPOSE_HEADER = "x-dwd-purpose"
+"""In this header a request says why it reads protected data."""
+
+
+class Framework(StrEnum):
+    HIPAA = "hipaa"
+    PCI = "pci"
+    SOC2 = "soc2"
+    ISO27001 = "iso27001"
+
+    @property
+    def label(self) -> str:
+        """The name as people write it."""
+        return {"hipaa": "HIPAA", "pci": "PCI-DSS", "soc2": "SOC 2", "iso27001": "ISO 27001"}[self.value]
+
+
+class CheckId(StrEnum):
+    """`dwd.features.compliance.enforcement.core.catalogue` says what each promises, and which frameworks ask for it."""
+
+    ANONYMOUS = "access.anonymous"
+    UNIQUE_USER = "access.unique_user"
+    LEAST_PRIVILEGE = "access.least_privilege"
+    PURPOSE = "access.purpose"
+    MINIMUM_NECESSARY = "access.minimum_necessary"
+    BREAK_GLASS = "access.break_glass"
+    LOGOFF = "access.logoff"
+    LOCKOUT = "access.lockout"
+    ACCESS_REVIEW = "access.review"
+    TLS = "transit.tls"
+    ENCRYPTION = "rest.encryption"
+    EGRESS = "data.egress"
+    VALIDATION = "data.validation"
+    CLASSIFICATION = "data.classification"
+    RETENTION = "data.retention"
+    DISPOSAL = "data.disposal"
+    PAN_DETECTION = "pan.detection"
+    PAN_MASKING = "pan.masking"
+    ALGORITHMS = "crypto.algorithms"
+    KEY_AGE = "crypto.key_age"
+    AUDIT_ACCESS = "audit.access"
+    AUDIT_RETENTION = "audit.retention"
+    CHANGES = "operations.changes"
+    BACKUPS = "operations.backups"
+    INCIDENTS = "operations.incidents"
+    DRILLS = "continuity.drills"
+    AVAILABILITY = "continuity.availability"
+
+
+class State(StrEnum):
+    """The members stand in order from the best to the worst."""
+
+    NOT_APPLICABLE = "not applicable"
+    ENFORCED = "enforced"
+    NOT_ASSESSED = "not assessed"
+    VIOLATED = "violated"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """A framework that is enabled for one bucket or, without one, for the cluster and all its buckets."""
+
+    framework: Framework
+    bucket: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckFinding:
+    """What a probe found that keeps a check from being enforced.
+
+    `why` is a clause: "the bucket phi is not encrypted". It holds no figure that moves by itself, such as an age,
+    for every new text is a new entry of the history. `hint` says what to do.
+    """
+
+    state: State
+    why: str
+    hint: str = ""
+
+
+class NotRefused(DwError):
+    """A self-test attempted the forbidden thing and was not refused. The check is violated."""
+
+
+class Check(Protocol):
+    """Both methods run on the leader of control, under a deadline. Any other DwError means "not assessed"."""
+
+    async def probe(self, scope: Scope) -> CheckFinding | None:
+        """Looks at how things stand, and returns None where nothing is wrong.
+
+        It runs every minute, so it reads this node's copy of control and wakes no group. It also runs before the
+        framework is enabled, to say what is missing.
+        """
+        ...
+
+    async def self_test(self, scope: Scope) -> str:
+        """Attempts the forbidden thing with a canary, and returns a clause that says what was refused.
+
+        Raises NotRefused. Even then it must leave nothing behind and harm nothing.
+        """
+        ...
+
+
+def state_words(state: str, since_unix_ms: int, why: str) -> str:
+    """Returns a state as reports and dwctl tell it: "violated since TIME: WHY"."""
+    since = f" since {format_time(since_unix_ms)}" if since_unix_ms else ""
+    return f"{state}{since}" + (f": {why}" if why else "")

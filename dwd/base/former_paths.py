@@ -1,0 +1,56 @@
+"""Keeps the module paths of earlier releases importable. `former_paths.txt` maps them to the current ones.
+
+The finder is the last one that Python asks, so the table is read only after an import has failed.
+
+Invariant: a former path gives the very module that the current path gives, so classes stay identical.
+"""
+
+from __future__ import annotations
+
+import sys
+from functools import cache
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from importlib.util import find_spec
+from pathlib import Path
+from types import ModuleType
+
+
+class FormerPathFinder:
+    """Finds and loads a module of dwd or dwctl under a former path."""
+
+    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
+        if not name.startswith(("dwd.", "dwctl.")) or (current := current_path(name)) == name:
+            return None
+        if (found := find_spec(current)) is None:
+            return None
+        # A former package stays empty. Were it the current one, Python would load its modules a second time.
+        is_package = found.submodule_search_locations is not None or any(
+            former.startswith(f"{name}.") for former in _table()
+        )
+        return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc loads slowly
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Lets Python create the module."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        if hasattr(module, "__path__"):
+            return
+        current = sys.modules[module.__name__] = import_module(current_path(module.__name__))
+        for renamed in _table().get(module.__name__, [])[1:]:
+            former_name, current_name = renamed.split("=")
+            vars(current).setdefault(former_name, getattr(current, current_name))
+
+
+def current_path(name: str) -> str:
+    """Returns the path that a module has now."""
+    if name in _table():
+        return _table()[name][0]
+    package, _, last = name.rpartition(".")
+    return f"{current_path(package)}.{last}" if package else name
+
+
+@cache
+def _table() -> dict[str, list[str]]:
+    lines = Path(__file__).with_suffix(".txt").read_text(encoding="ascii").splitlines()
+    return {former: rest for former, *rest in map(str.split, lines) if former != "#"}

@@ -1,0 +1,26 @@
+"""Makes the part of a report's file that its signature covers (`dwd.base.formats.signed_reports`)."""
+
+from __future__ import annotations
+
+import json
+
+from dwd.base.json_form import to_json
+from dwd.base.reports.html_form import as_html
+from dwd.base.reports.sheet import Sheet
+
+
+def body_of(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
+    """Returns the dataclass `report` as "json", or its sheet as "html" or "pdf". Call it off the event loop."""
+    if form == "json":
+        return json_body(report, signer)
+    if form == "html":
+        return as_html(sheet)
+    from dwd.base.reports.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
+
+    return as_pdf(sheet)
+
+
+def json_body(report: object, signer: str) -> bytes:
+    """Returns the dataclass as JSON, up to where its signature follows."""
+    document = {**json.loads(to_json(report)), "signer": signer}
+    return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","

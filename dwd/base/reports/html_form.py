@@ -1,0 +1,52 @@
+"""Lays a report out as one HTML page that loads nothing and runs nothing."""
+
+from __future__ import annotations
+
+import html
+from collections.abc import Iterator
+
+from dwd.base.escaping import visible
+from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
+
+_HEAD = f"""<!doctype html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
+<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
+<style>
+body {{font: 15px/1.4 sans-serif; color: {INK}; max-width: 56em; margin: 2em auto; padding: 0 1em}}
+table {{border-collapse: collapse; width: 100%}}
+td, th {{border-bottom: 1px solid {RULE}; padding: .3em; text-align: left; vertical-align: top}}
+td {{overflow-wrap: anywhere; white-space: pre-wrap}}
+</style>"""
+
+
+def as_html(sheet: Sheet) -> bytes:
+    title = _plain(sheet.title)
+    lines = [
+        _HEAD,
+        f"<title>{title}</title>",
+        f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{_plain(sheet.verdict)}</span></h1>',
+        f"<p>{_plain(sheet.summary)}</p>",
+        *(line for section in sheet.filled() for line in _table(section)),
+        *([f"<footer><p>{_plain(sheet.footer)}</footer>"] if sheet.footer else []),
+        "</html>",
+    ]
+    return "\n".join(lines).encode()
+
+
+def _table(section: Section) -> Iterator[str]:
+    note = section.note and f"<p>{_plain(section.note)}</p>"
+    yield f"<h2>{_plain(section.title)}</h2>{note}<table>" + "".join(
+        f'<col style="width: {one}%">' for one in section.shares
+    )
+    if section.head:
+        yield "<tr>" + "".join(f"<th>{_plain(text)}</th>" for text in section.head)
+    for number, row in enumerate(section.rows):
+        yield "<tr>" + "".join(f'<td style="color: {colour(text)}">{_plain(text)}</td>' for text in row)
+        if section.bars:
+            bar = section.bars[number]
+            yield f'<td><div style="height: 1em; width: {bar.share:.0%}; background: {colour(bar.verdict)}"></div></td>'
+    yield "</table>"
+
+
+def _plain(text: str) -> str:
+    return html.escape(visible(text, keep="\n"))

@@ -1,0 +1,41 @@
+"""Lays a report out as Markdown, with tables that are also readable as plain text.
+
+Source: GitHub Flavored Markdown, "Tables" and "Backslash escapes".
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from dwd.base.escaping import visible
+from dwd.base.reports.sheet import Section, Sheet
+
+_MARKUP = re.compile(
+    r"[\\`*\[\]<>|&~$]|(?<![a-z0-9])_|_(?![a-z0-9])"
+    r"|:(?=//)|(?<=www)\.|@|:(?=[-+\w]*[a-z+][-+\w]*:)"  # links, mentions and emoji codes
+    r"|#|^[-+](?=[- ])|(?:(?<=^\d)|(?<=^\d\d))[.)](?= )"  # headings and lists
+)
+
+
+def as_markdown(sheet: Sheet) -> bytes:
+    lines = [f"# {_plain(sheet.title)}: {_plain(sheet.verdict)}", "", _plain(sheet.summary)]
+    for section in sheet.filled():
+        lines += ["", f"## {_plain(section.title)}", "", *([_plain(section.note), ""] if section.note else [])]
+        lines += _table(section)
+    if sheet.footer:
+        lines += ["", _plain(sheet.footer)]
+    return "\n".join([*lines, ""]).encode()
+
+
+def _table(section: Section) -> Iterator[str]:
+    columns = len(section.shares)
+    head, *rows = ([_plain(text) for text in row] for row in (section.head[:columns] or [""] * columns, *section.rows))
+    widths = [max(3, *map(len, column)) for column in zip(head, *rows, strict=True)]
+    for row in (head, ["-" * width for width in widths], *rows):
+        yield "| " + " | ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)) + " |"
+
+
+def _plain(text: str) -> str:
+    """Escapes markup, and keeps the text on one line that cannot steer a terminal."""
+    return _MARKUP.sub(r"\\\g<0>", visible(text.replace("\n", " ")))

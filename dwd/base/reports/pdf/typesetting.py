@@ -1,0 +1,127 @@
+"""Turns plain text into lines of pieces, each of one font and one direction.
+
+Western European text is set in a standard font, which every reader has. A character that shows nothing, or that no
+font has, becomes its code point in Courier. Nothing else is set in Courier, so no text can imitate that.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import groupby, islice
+from pathlib import Path
+
+from reportlab.pdfbase.pdfmetrics import stringWidth
+
+from dwd.base.escaping import MODIFIERS, code_points, shows
+from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
+from dwd.base.reports.pdf.fonts import EM, Cluster, SystemFonts, script_of
+
+CODE_POINT_FONT = "Courier-Bold"
+STANDARD_ENCODING = "cp1252"
+_MIRRORED = str.maketrans("()[]{}<>«»", ")(][}{><»«")
+
+
+@dataclass(frozen=True, slots=True)
+class Piece:
+    """`font` names a standard font. It is empty for a cluster that brings its own outline."""
+
+    cluster: Cluster
+    font: str
+    level: int = 0
+
+
+Line = list[Piece]
+
+
+def width_of(line: Line) -> float:
+    return sum(piece.cluster.width for piece in line)
+
+
+def lines_of(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
+    """Returns lines of at most `width` thousandths of the font size, with their pieces from left to right."""
+    lines = (line for part in text.split("\n") for line in _wrapped(_pieces(part, standard, fonts), width))
+    return [in_visual_order(line, lambda piece: piece.level) for line in lines]
+
+
+def _pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piece]:
+    if _is_western(text):
+        yield from (_standard(word, standard) for word in re.findall("[^ ]+| ", text))
+        return
+    runs = list(_runs(text, standard, fonts))
+    levels = iter(levels_of("".join("x" * len(run) if font == CODE_POINT_FONT else run for run, font in runs)))
+    for run, font in runs:
+        for level, same in groupby(zip(run, islice(levels, len(run)), strict=True), lambda pair: pair[1]):
+            part = "".join(one for one, _ in same)
+            if isinstance(font, Path):
+                yield from (Piece(one, "", level) for one in fonts.shaped(part, font, right_to_left=level == 1))
+            elif font == CODE_POINT_FONT:
+                yield from (_standard(code_points(one), font) for one in part)
+            else:
+                yield from (_standard(one.translate(_MIRRORED) if level == 1 else one, font, level) for one in part)
+
+
+def _runs(text: str, standard: str, fonts: SystemFonts) -> Iterator[tuple[str, Path | str]]:
+    """Yields the parts of the text with their fonts. A word stays in one font if any has all of it."""
+
+    def font_for(part: str) -> Path | str | None:
+        return standard if _is_western(part) else fonts.font_for(part) if MODIFIERS.sub("", part) else None
+
+    for shown, positions in groupby(range(len(text)), lambda position: shows(text, position)):
+        part = "".join(text[position] for position in positions)
+        if not shown:
+            yield part, CODE_POINT_FONT
+            continue
+        for word in _by_script(part):
+            if whole := font_for(word):
+                yield word, whole
+            else:
+                yield from (("".join(same), font or CODE_POINT_FONT) for font, same in groupby(word, font_for))
+
+
+def _by_script(text: str) -> Iterator[str]:
+    """Splits the text where its script changes. Marks and joiners stay with their letter."""
+    start = 0
+    for position, one in enumerate(text):
+        attached = unicodedata.category(one).startswith("M") or MODIFIERS.match(one)
+        if not attached and script_of(one) != script_of(text[start]):
+            yield text[start:position]
+            start = position
+    yield text[start:]
+
+
+def _is_western(text: str) -> bool:
+    return text.isprintable() and len(text.encode(STANDARD_ENCODING, "ignore")) == len(text)
+
+
+def _standard(text: str, font: str, level: int = 0) -> Piece:
+    return Piece(Cluster(text, stringWidth(text, font, EM)), font, level)
+
+
+def _wrapped(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
+    line: Line = []
+    used = 0.0
+    for word in _words(pieces, width):
+        if used + width_of(word) > width and line:
+            yield line[:-1] if line[-1].cluster.text == " " else line
+            line, used = [], 0
+            if word[0].cluster.text == " ":  # the line break stands for one space
+                del word[0]
+        line += word
+        used += width_of(word)
+    yield line
+
+
+def _words(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
+    """Yields what must stay on one line: words, or the characters of a word that no line holds."""
+    for _, same in groupby(pieces, lambda piece: piece.cluster.text == " "):
+        if width_of(word := list(same)) <= width:
+            yield word
+            continue
+        for piece in word:
+            if piece.font in {"", CODE_POINT_FONT}:
+                yield [piece]
+            else:
+                yield from ([_standard(one, piece.font, piece.level)] for one in piece.cluster.text)

@@ -1,0 +1,160 @@
+"""Implements the keywords that apply subschemas to a value or to its contents.
+
+Source: JSON Schema Core 2020-12, section 10.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from dwd.base.validation.json_read import Json
+from dwd.base.validation.json_schema.validator import Failure, Node, Part, Place, Validator
+from dwd.base.validation.json_schema.values import all_differ
+from dwd.base.validation.patterns import Pattern
+from dwd.base.work import Work
+
+
+def all_of(nodes: Sequence[Node]) -> Part:
+    """Implements allOf, and also $ref, which is one more schema for the same value."""
+
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        for node in nodes:
+            failure = yield from validator.hold(node, value, place)
+            if failure is not None:
+                return failure
+        return None
+
+    return hold
+
+
+def any_of(nodes: Sequence[Node]) -> Part:
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        failure = None
+        for node in nodes:
+            failure = yield from validator.hold(node, value, place)
+            if failure is None:
+                return None
+        return failure if len(nodes) == 1 else Failure(place, "anyOf", f"one of {len(nodes)} forms")
+
+    return hold
+
+
+def one_of(nodes: Sequence[Node]) -> Part:
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        fitting = 0
+        for node in nodes:
+            fitting += (yield from validator.hold(node, value, place)) is None
+        return None if fitting == 1 else Failure(place, "oneOf", f"just one of {len(nodes)} forms, not {fitting}")
+
+    return hold
+
+
+def none_of(nodes: Sequence[Node]) -> Part:
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        for node in nodes:
+            if (yield from validator.hold(node, value, place)) is None:
+                return Failure(place, "not", "what the schema does not exclude")
+        return None
+
+    return hold
+
+
+def if_then_else(nodes: Sequence[Node]) -> Part:
+    """Implements if, then and else."""
+    condition, then, otherwise = nodes
+
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        fits = (yield from validator.hold(condition, value, place)) is None
+        return (yield from validator.hold(then if fits else otherwise, value, place))
+
+    return hold
+
+
+def like(pattern: Pattern) -> Part:
+    """Implements pattern, which may match any part of a string."""
+
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        text = str(value)
+        if validator.step(pattern.steps(text)):
+            yield
+        return None if pattern.is_in(text) else Failure(place, "pattern", f"texts like {pattern.text[:100]}")
+
+    return hold
+
+
+def dependent_schema(name: str) -> Callable[[Sequence[Node]], Part]:
+    """Implements one schema of dependentSchemas, for objects with a member `name`."""
+
+    def part(nodes: Sequence[Node]) -> Part:
+        whole = all_of(nodes)
+
+        def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+            if isinstance(value, dict) and name in value:
+                return (yield from whole(validator, value, place))
+            return None
+
+        return hold
+
+    return part
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Members:
+    """Applies properties, patternProperties, additionalProperties and propertyNames to an object's members."""
+
+    named: Mapping[str, Node]
+    like: Sequence[tuple[Pattern, Node]]
+    others: Node
+    names: Node
+
+    def hold(self, validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        for name, member in value.items() if isinstance(value, dict) else ():
+            failure = yield from validator.hold(self.names, name, place)
+            if failure is not None:
+                return Failure(place, "propertyNames", failure.allowed)
+            if self.like and validator.step(sum(pattern.steps(name) for pattern, _ in self.like)):
+                yield
+            nodes = [node for pattern, node in self.like if pattern.is_in(name)]
+            if name in self.named:
+                nodes.append(self.named[name])
+            for node in nodes or (self.others,):
+                failure = yield from validator.hold(node, member, (place, name))
+                if failure is not None:
+                    return failure
+        return None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Items:
+    """Applies prefixItems and items to an array's elements."""
+
+    first: Sequence[Node]
+    others: Node
+
+    def hold(self, validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        for index, item in enumerate(value if isinstance(value, list) else ()):
+            node = self.first[index] if index < len(self.first) else self.others
+            failure = yield from validator.hold(node, item, (place, index))
+            if failure is not None:
+                return failure
+        return None
+
+
+def contains(node: Node, at_least: int, at_most: int | None) -> Part:
+    def hold(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+        found = 0
+        for item in value if isinstance(value, list) else ():
+            found += (yield from validator.hold(node, item, place)) is None
+        if found < at_least:
+            return Failure(place, "contains", f"at least {at_least} items that it names")
+        if at_most is not None and found > at_most:
+            return Failure(place, "contains", f"at most {at_most} items that it names")
+        return None
+
+    return hold
+
+
+def unique(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+    differ = yield from all_differ(validator, value if isinstance(value, list) else [])
+    return None if differ else Failure(place, "uniqueItems", "items that all differ")

@@ -1,0 +1,130 @@
+"""Validates a JSON value against a schema, incrementally and in a bounded number of steps.
+
+Hazard: with recursive schemas the steps can double with every level of the document. Without the bound, a few hundred
+bytes would keep the validator busy for years.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.validation.json_read import Json
+from dwd.base.work import Work
+
+STEPS_MAX = 500_000
+"""A step applies one schema to one value, in about a microsecond. This allows five for each of 100,000 values."""
+STEPS_A_PIECE = 1_000
+DEPTH_MAX = 200
+"""The deepest nesting of schemas being applied. Each level takes two frames of the interpreter's stack."""
+POINTER_CHARACTERS_MAX = 200
+
+Place = tuple["Place", str | int] | None
+"""A location in the document: the parent's location, and the name or index within the parent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    place: Place
+    keyword: str
+    allowed: str
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A keyword without subschemas. `holds` is called for values of `kind`, and other values pass."""
+
+    keyword: str
+    allowed: str
+    kind: type | tuple[type, ...]
+    holds: Callable[[Any], bool]
+    steps: int = 0
+    """Its cost, beyond the one step that every schema takes."""
+
+
+Part = Callable[["Validator", Json, Place], Work[Failure | None]]
+"""A keyword that applies subschemas to a value or to its contents."""
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """One schema. Its `checks` come first: they are cheap, and tell alternatives apart."""
+
+    checks: list[Check] = field(default_factory=list)
+    parts: list[tuple[type, Part]] = field(default_factory=list)
+    """The applicators, each with the type of value that it applies to."""
+    steps: int = 1
+    same_value: list[Node] = field(default_factory=list)
+    """The subschemas that apply to the value itself."""
+
+    def check(self, check: Check) -> None:
+        self.checks.append(check)
+        self.steps += check.steps
+
+    def apply(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
+        """Adds the applicator `part`, which applies `nodes` to values of `kind`."""
+        self.same_value.extend(nodes)
+        self.parts.append((kind, part(nodes)))
+
+
+class Validator:
+    """Validates one document."""
+
+    __slots__ = ("_depth", "_pause", "_steps")
+
+    def __init__(self) -> None:
+        self._steps = 0
+        self._pause = STEPS_A_PIECE
+        self._depth = 0
+
+    def hold(self, node: Node, value: Json, place: Place) -> Work[Failure | None]:
+        """Returns the first failure. Raises InvalidArgument validation.schema_steps if it takes too many steps."""
+        if self.step(node.steps):
+            yield
+        for check in node.checks:
+            if isinstance(value, check.kind) and not check.holds(value):
+                return Failure(place, check.keyword, check.allowed)
+        if not node.parts:
+            return None
+        if self._depth == DEPTH_MAX:
+            raise _too_much(f"at most {DEPTH_MAX} schemas inside each other")
+        self._depth += 1
+        for kind, part in node.parts:
+            if isinstance(value, kind):
+                failure = yield from part(self, value, place)
+                if failure is not None:
+                    self._depth -= 1
+                    return failure
+        self._depth -= 1
+        return None
+
+    def step(self, steps: int = 1) -> bool:
+        """Counts `steps`, and returns whether it is time to yield."""
+        self._steps += steps
+        if self._steps < self._pause:
+            return False
+        if self._steps > STEPS_MAX:
+            raise _too_much(f"at most {STEPS_MAX:,} comparisons")
+        self._pause = self._steps + STEPS_A_PIECE
+        return True
+
+
+def pointer(place: Place) -> str:
+    """Returns `place` as a JSON pointer (RFC 6901), or only its end if it is long. "/" is the whole document."""
+    names: list[str] = []
+    while place is not None:
+        place, name = place
+        names.append(str(name).replace("~", "~0").replace("/", "~1"))
+    return ("/" + "/".join(reversed(names)))[-POINTER_CHARACTERS_MAX:]
+
+
+def _too_much(allowed: str) -> InvalidArgument:
+    return InvalidArgument(
+        "validation.schema_steps",
+        "The document cannot be held against its schema in a reasonable time.",
+        hint="make its nesting flatter, or the schema's alternatives tell themselves apart by a constant",
+        rule="schema",
+        allowed=allowed,
+    )

@@ -1,0 +1,70 @@
+"""Names that look like paths: whether they stay below where they begin, for S3 and for whoever makes files of them.
+
+Source: AWS "Naming Amazon S3 objects": a key with relative elements is valid if, read from left to right, they never
+outnumber the elements before them. OWASP "Path traversal" for the ways to write the same more than once.
+"""
+
+from __future__ import annotations
+
+import unicodedata
+from urllib.parse import unquote
+
+from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule
+
+DECODINGS_MAX = 4
+"""How often a name may be percent-encoded before it is refused for that alone."""
+
+_RESERVED_ON_WINDOWS = frozenset(
+    {"con", "prn", "aux", "nul", *(f"{port}{number}" for port in ("com", "lpt") for number in "123456789")}
+)
+
+
+def stays_below(path: str) -> bool:
+    """Whether `path` never climbs above where it begins, as AWS counts."""
+    if ".." not in path:
+        return True
+    depth = 0
+    for element in path.split("/"):
+        if element == "..":
+            depth -= 1
+            if depth < 0:
+                return False
+        elif element not in {"", "."}:
+            depth += 1
+    return True
+
+
+def is_plain_path(path: str) -> bool:
+    """Whether `path` names one file below a directory, on every system and however often somebody decodes it: no
+    element that is empty, `.` or `..`, no backslash, drive, control character or name of a device.
+    """
+    for _ in range(DECODINGS_MAX):
+        if not _is_plain(path):
+            return False
+        decoded = unquote(path, errors="surrogateescape")
+        if decoded == path:
+            return True
+        path = decoded
+    return False
+
+
+def _is_plain(path: str) -> bool:
+    # Some systems take look-alikes for the real thing: a full-width stop is a stop after normalisation.
+    path = unicodedata.normalize("NFKC", path)
+    if not path or "\\" in path or ":" in path or not (NO_CONTROLS.holds(path) and UTF8.holds(path)):
+        return False
+    elements = path.removesuffix("/").split("/")
+    return all(
+        element.strip(". ") and element.partition(".")[0].strip().lower() not in _RESERVED_ON_WINDOWS
+        for element in elements
+    )
+
+
+STAYS_BELOW = Rule(
+    name="traversal", allowed="no more elements .. than stand before them: a/../b, not ../b", holds=stays_below
+)
+PLAIN_PATH = Rule(
+    name="traversal",
+    allowed="a path that is safe to make a file of: no element . or .., no backslash or colon, however often decoded",
+    holds=is_plain_path,
+)

@@ -1,0 +1,62 @@
+"""Queues the corrupt fragments that background work found on this node's devices.
+
+Scrubs and compactions add to the queue. `BadFragmentWorker` finds the blocks that the fragments belong to.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from dwd.base.ids import DeviceId
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+FINDINGS_MAX = 10_000
+
+_FOUND = metrics.counter(
+    "dwd.blocks.bad_on_device",
+    "Fragments found bad on a device before anybody read them",
+    "1",
+    labels=("cause",),
+    needed_by=Audience.ON_CALL,
+)
+_DROPPED = metrics.counter(
+    "dwd.blocks.findings.dropped",
+    "Bad fragments found but not noted: too many",
+    "{fragment}",
+    needed_by=Audience.DEVELOPERS,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BadFragment:
+    device: DeviceId
+    key: FragmentKey
+    cause: str
+    """A code: "scrub.blocks.page_checksum"."""
+
+
+class BadFragments:
+    """A bounded queue in memory. If an entry is lost, the next scrub finds the fragment again."""
+
+    def __init__(self) -> None:
+        self._waiting: dict[tuple[DeviceId, FragmentKey], BadFragment] = {}
+
+    def add(self, device: DeviceId, key: FragmentKey, cause: str) -> None:
+        _FOUND.add(1, cause=cause)
+        if len(self._waiting) >= FINDINGS_MAX:
+            _DROPPED.add(1)
+            return
+        self._waiting[device, key] = BadFragment(device=device, key=key, cause=cause)
+
+    def first(self, limit: int) -> list[BadFragment]:
+        return [self._waiting[at] for at in list(self._waiting)[:limit]]
+
+    def done(self, findings: Sequence[BadFragment]) -> None:
+        for finding in findings:
+            self._waiting.pop((finding.device, finding.key), None)
+
+    def __len__(self) -> int:
+        return len(self._waiting)

@@ -1,0 +1,86 @@
+"""Computes when a device is scrubbed and how fast, from times that the caller passes in.
+
+A pass is spread over its period: its rate is the remaining bytes divided by the remaining time. So a device that was
+offline catches up evenly, and a nearly empty one is read one fragment at a time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.base.policy import Tier
+from dwd.base.settings.declaration import Level, Setting
+from dwd.base.settings.kinds import Real
+from dwd.base.units import DAY_SECONDS
+
+PERIOD_DAYS = Setting(
+    name="scrub.period",
+    kind=Real(least=0.01, most=365.0, unit="days"),
+    default=7.0,
+    tiers={Tier.HIGH_STAKES: 1.0, Tier.HYPERSCALE: 3.0},
+    per=Level.NODE,
+    affects="Every fragment is read and verified once in so many days. Passes under way adapt their rate at once.",
+)
+HURRY_MAX = 20.0
+"""A late pass runs at most this many times its usual rate, because finishing late is better than a burst."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pass:
+    """One reading of everything a device holds. Times are Unix milliseconds, 0 for not yet. `segment` and `offset` say
+    where it goes on, `found` how many fragments were bad; `order` names the job that asked for it.
+    """
+
+    number: int = 0
+    began_ms: int = 0
+    ended_ms: int = 0
+    segment: int = 0
+    offset: int = 0
+    done_bytes: int = 0
+    total_bytes: int = 0
+    fragments: int = 0
+    found: int = 0
+    order: str = ""
+    full_speed: bool = False
+
+    @property
+    def running(self) -> bool:
+        return self.began_ms > 0 and self.ended_ms == 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScrubState:
+    """`current` is under way, or the last one when none is; `last` is the last finished."""
+
+    current: Pass = Pass()
+    last: Pass = Pass()
+
+    def begin(self, now_ms: int, total_bytes: int, *, order: str = "", full_speed: bool = False) -> ScrubState:
+        fresh = Pass(
+            number=self.current.number + 1, began_ms=now_ms, total_bytes=total_bytes, order=order, full_speed=full_speed
+        )
+        return replace(self, current=fresh)
+
+    def end(self, now_ms: int) -> ScrubState:
+        ended = replace(self.current, ended_ms=now_ms)
+        return ScrubState(current=ended, last=ended)
+
+    def is_due(self, now_ms: int, period_days: float, *, holds: bool) -> bool:
+        """Returns whether a pass should start: one period after the last one started, or at once if the device was
+        empty then and has data now. An empty device is never due.
+        """
+        if self.current.running or not holds:
+            return False
+        if self.current.total_bytes == 0:
+            return True
+        return now_ms >= self.current.began_ms + int(period_days * DAY_SECONDS * 1000)
+
+
+def rate_of(current: Pass, now_ms: int, days: float) -> float:
+    """Returns the bytes per second needed to finish in time, between the usual rate and HURRY_MAX times that."""
+    period = days * DAY_SECONDS
+    usual = max(1, current.total_bytes) / period
+    left = period - (now_ms - current.began_ms) / 1000
+    if left <= 0:
+        return HURRY_MAX * usual
+    return min(HURRY_MAX * usual, max(usual, (current.total_bytes - current.done_bytes) / left))

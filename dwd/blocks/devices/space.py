@@ -1,0 +1,55 @@
+"""The free space of a device: what is kept in reserve, and since when clients' writes are refused for want of it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import structlog
+
+from dwd.base.errors import NoSpace
+from dwd.base.ids import DeviceId, hex_id
+from dwd.blocks.devices.volumes.sizes import Sizes
+
+LOOK_SECONDS = 1.0
+"""How long a look at it is believed."""
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class Space:
+    """The space of a device as it was seen last. Sizes in bytes, moments in monotonic seconds. `sizes`: the reserves
+    of a total.
+    """
+
+    def __init__(self, device: DeviceId, sizes: Callable[[int], Sizes]) -> None:
+        self.available = 0
+        self.total = 0
+        self._device = device
+        self._sizes = sizes
+        self._full_at: float | None = None
+
+    def seen(self, available: int, total: int, now: float) -> None:
+        self.available, self.total = available, total
+        if available >= self.reserve:
+            self._full_at = None
+        elif self._full_at is None:
+            self._full_at = now
+            _log.warning("device is full", device=hex_id(self._device), available_bytes=available)
+
+    @property
+    def reserve(self) -> int:
+        """What clients may not use."""
+        return self._sizes(self.total).clients
+
+    def full_seconds(self, now: float) -> float | None:
+        """Tells how long it has been full for clients; None: it is not."""
+        return None if self._full_at is None else now - self._full_at
+
+    def require(self, *, repair: bool) -> None:
+        """Raises NoSpace."""
+        if self.available < (self._sizes(self.total).repair if repair else self.reserve):
+            raise NoSpace(
+                "blocks.device_full",
+                f"device {hex_id(self._device)} reached its reserve",
+                available_bytes=self.available,
+            )

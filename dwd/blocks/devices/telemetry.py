@@ -1,0 +1,62 @@
+"""What is measured of this node's devices."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+
+from dwd.base.ids import DeviceId, hex_id
+from dwd.blocks.devices.space import Space
+from dwd.runtime.observability.metrics import Audience, Reading, counter, gauge, histogram
+
+ERRORS = counter(
+    "dwd.blocks.device_errors", "I/O errors of devices", "{error}", labels=("device",), needed_by=Audience.ON_CALL
+)
+
+_SECONDS = histogram(
+    "dwd.devices.operation.duration",
+    "Time of a read, or of a write until it is durable",
+    "s",
+    labels=("device", "operation"),
+    needed_by=Audience.ON_CALL,
+)
+_TRANSFERRED = counter(
+    "dwd.devices.transferred",
+    "Bytes of fragments that were read or written",
+    "By",
+    labels=("device", "operation"),
+    needed_by=Audience.PLANNERS,
+)
+_CAPACITY = gauge(
+    "dwd.devices.capacity", "Size of a device's file system", "By", labels=("device",), needed_by=Audience.PLANNERS
+)
+_USED = gauge(
+    "dwd.devices.used", "Space in use on a device's file system", "By", labels=("device",), needed_by=Audience.PLANNERS
+)
+_AVAILABLE = gauge(
+    "dwd.devices.available",
+    "Space that clients can still fill, without the reserve",
+    "By",
+    labels=("device",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+def transferred(device: DeviceId, operation: str, size: int, seconds: float) -> None:
+    """Counts a read or a write that has succeeded."""
+    name = hex_id(device)
+    _SECONDS.record(seconds, device=name, operation=operation)
+    _TRANSFERRED.add(size, device=name, operation=operation)
+
+
+def watch_space(spaces: Callable[[], Mapping[DeviceId, Space]]) -> Callable[[], None]:
+    """Reports the space of these devices as it was last seen. Returns what ends that."""
+
+    def of_each(size: Callable[[Space], int]) -> Callable[[], Reading]:
+        return lambda: [(size(space), {"device": hex_id(device)}) for device, space in spaces().items()]
+
+    watches = ExitStack()
+    watches.callback(_CAPACITY.watch(of_each(lambda space: space.total)))
+    watches.callback(_USED.watch(of_each(lambda space: space.total - space.available)))
+    watches.callback(_AVAILABLE.watch(of_each(lambda space: max(0, space.available - space.reserve))))
+    return watches.close

@@ -1,0 +1,101 @@
+"""Searches the volumes of a device for deleted fragments of some buckets, so that compaction can remove their bytes.
+
+The index forgets a fragment when it is deleted, so the volumes themselves are read. The search goes by the owner in
+each fragment's head. It therefore also finds earlier copies, and blocks that a rewrite or a new profile has replaced.
+
+Invariant: a volume is passed only when it was read to its end without a find, or is gone. A damaged place is a find.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+
+from dwd.base.errors import Corrupt
+from dwd.base.units import MIB
+from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, decode_head
+from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence, volume_paths
+from dwd.blocks.devices.volumes.volumes import Volumes
+from dwd.runtime.files import File
+from dwd.runtime.journal.frames import FrameHeader
+from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
+from dwd.runtime.journal.segments import HEADER_BYTES
+
+SEARCH_BYTES = 16 * MIB
+"""Read in one step, a batch at a time."""
+
+
+class VolumeSearch:
+    """Covers what was deleted before it was made. It keeps nothing on disk, so it begins again after a restart."""
+
+    def __init__(self, volumes: Volumes, buckets: frozenset[str]) -> None:
+        self.volumes, self._buckets, self._end = volumes, buckets, volumes.tail
+        self._left: deque[int] | None = None
+        self._reading: tuple[File, Iterator[ScannedBatch | Gap]] | None = None
+        self._found = False
+
+    @property
+    def left(self) -> int:
+        """How many volumes have yet to be passed. It is 1 until they are counted."""
+        return 1 if self._left is None else len(self._left)
+
+    async def step(self) -> int | None:
+        """Reads on. Returns a full volume that has to be compacted, until that is gone. Raises as appends do."""
+        volumes = self.volumes
+        try:
+            segment = await volumes.run(self._advance)
+        except BaseException:
+            self._close()
+            raise
+        if segment == volumes.tail.segment:
+            await volumes.seal()
+        return segment
+
+    def _advance(self) -> int | None:
+        volumes = self.volumes
+        if self._left is None or self._reading is None:
+            there = volume_paths(volumes.files, volumes.directory)
+            if self._left is None:
+                self._left = deque(sorted(one for one in there if one <= self._end.segment))
+            while self._left and self._left[0] not in there:
+                self._left.popleft()
+                self._found = False
+        if self._left and not self._found and self._read_on(self._left[0]):
+            self._close()
+            if not self._found:
+                self._left.popleft()
+            return None
+        return self._left[0] if self._found else None
+
+    def _read_on(self, segment: int) -> bool:
+        """Returns whether the search of this volume is over."""
+        volumes, size = self.volumes, 0
+        if self._reading is None:
+            file = volumes.files.open(volumes.policy.path(segment), writable=False)
+            self._reading = file, iter(())
+            begins = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
+            self._reading = file, iter(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=begins))
+        for batch in self._reading[1]:
+            last = segment == self._end.segment
+            if isinstance(batch, Gap):
+                self._found = not (last and batch.offset >= self._end.offset)  # that one is being written
+                return True
+            self._found = any(map(self._is_find, batch.head.frames, batch.payloads))
+            if self._found or (last and batch.head.end >= self._end.offset):
+                return True
+            if (size := size + sum(map(len, batch.payloads))) >= SEARCH_BYTES:
+                return False
+        return True
+
+    def _is_find(self, frame: FrameHeader, payload: memoryview) -> bool:
+        try:
+            if frame.kind != FRAME_FRAGMENT or decode_head(payload).owner.bucket not in self._buckets:
+                return False
+            return any(self.volumes.place_of(key) != place for key, place in changes_of_frame(frame, payload))
+        except Corrupt:
+            return True
+
+    def _close(self) -> None:
+        reading, self._reading = self._reading, None
+        if reading is not None:
+            reading[0].close()

@@ -1,0 +1,51 @@
+"""Batches healing work: runs calls concurrently, and updates many rows in one command."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Sequence
+from typing import Any, TypeVar
+
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.repair_commands import UpdateBlock
+
+SINGLES_AT_ONCE = 32
+
+T = TypeVar("T")
+
+
+async def run_all(calls: Sequence[Coroutine[Any, Any, T]]) -> list[T]:
+    """Run calls that handle their own errors, and return what each returned. A lone call costs no task."""
+    if len(calls) == 1:
+        return [await calls[0]]
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(call) for call in calls]
+    return [task.result() for task in tasks]
+
+
+async def update_rows(
+    catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
+) -> list[DwError | None]:
+    """Swap rows, and return for each what `BlockCatalogue.update_block` would have raised.
+
+    One command makes them all, up to the first that is refused. From there they go one by one, to learn each reason.
+    No swap that may have been made is sent again: the row may since have come back to what it was.
+    """
+
+    async def alone(update: UpdateBlock) -> DwError | None:
+        try:
+            await catalogue.update_block(group, update.old, update.new, made=update.made, deadline=deadline)
+        except DwError as error:
+            return error
+        return None
+
+    try:
+        made = await catalogue.update_blocks(group, tuple(updates), deadline=deadline) if len(updates) > 1 else 0
+    except DwError as error:
+        return [error] * len(updates)
+    found: list[DwError | None] = [None] * made
+    for at in range(made, len(updates), SINGLES_AT_ONCE):
+        found += await run_all([alone(update) for update in updates[at : at + SINGLES_AT_ONCE]])
+    return found

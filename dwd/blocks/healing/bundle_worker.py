@@ -1,0 +1,150 @@
+"""Rewrites bundles that are less than half alive, and gives members that changed their class blocks of their own.
+
+The new block is durable before the shard hears of it, and the shard refuses it if a member has gone by then. The
+old block goes to the collector with its last member. Readers that still have its row look again (`dwd.objects.read`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import accumulate
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
+from dwd.base.ids import BlockId, GroupId, stamp_of
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.blocks.members import cut_member
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.ports import BlockStore
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.bundles import schema
+from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, BundleRow, MoveMembers, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.idle_groups import IdleGroups
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.worker import Progress
+
+STEP_SECONDS = 30.0
+YOUNG_MS = 30_000
+"""A younger bundle is left alone: it may only look empty because its puts have yet to commit."""
+
+_MOVED = metrics.counter(
+    "dwd.blocks.members.moved",
+    "Small objects that were moved out of their bundles",
+    "{object}",
+    needed_by=Audience.DEVELOPERS,
+)
+
+
+class BundleWorker:
+    """Worker "blocks.bundles". It holds one bundle at a time, and its runner paces it."""
+
+    name = "blocks.bundles"
+    idle_seconds = 15.0
+
+    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock, young_ms: int = YOUNG_MS) -> None:
+        self._meta, self._clock, self._young_ms = meta, clock, young_ms
+        self._rewriter = BundleRewriter(meta=meta, store=store, clock=clock)
+        self._after: dict[GroupId, BlockId] = {}
+        self._none = IdleGroups()
+        self._trouble: DwError | None = None
+
+    async def work(self) -> Progress:
+        """Takes one bundle of each shard led here. Raises the last failure once all others have had their turn."""
+        meta = self._meta
+        groups = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= schema.VERSION]
+        self._none.keep(groups)
+        for group in [group for group in groups if group in self._after] or groups:
+            if not self._none.holds(group, meta.position(group), self._clock.monotonic()):
+                try:
+                    await self._next(group)
+                except DwError as error:
+                    self._trouble = error
+        if any(group in self._after for group in groups):
+            return Progress.BUSY
+        self._rewriter.unwritable.clear()
+        trouble, self._trouble = self._trouble, None
+        if trouble is not None:
+            raise trouble
+        return Progress.IDLE
+
+    async def _next(self, group: GroupId) -> None:
+        position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
+        deadline = self._clock.monotonic() + STEP_SECONDS
+        bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=deadline)).bundle
+        if bundle is None:
+            if after == FROM_THE_START:
+                self._none.note(group, position)
+        elif int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms):
+            self._after[group] = bundle.name
+            bucket = self._meta.view.bucket(bundle.owned.bucket)
+            if bucket is not None and bucket.name not in self._rewriter.unwritable:
+                await self._rewriter.rewrite(group, bucket, bundle)
+
+
+class BundleRewriter:
+    """Moves the living members of a bundle into a new block."""
+
+    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
+        self._meta, self._store, self._clock = meta, store, clock
+        self.unwritable: set[str] = set()
+        """The buckets for which it found too few devices. Their other bundles would be read in vain."""
+
+    async def rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
+        """Moves only the members that are to leave, if there are any. It does nothing where the shard refuses."""
+        old, owner = bundle.owned.stored, Owner(bucket=bucket.name, key=bundle.owned.key)
+        until = self._clock.monotonic() + BLOCK_COPY_SECONDS_MAX
+        data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
+        leaving: list[Sequence[OwnedMember]] = [(one,) for one in bundle.members if one.storage_class]
+        for together in leaving or [bundle.members]:
+            stays = bundle.claimed or self._meta.view.group_of(bucket.name, together[0].key) != group
+            await self._move(group, bucket, owner.key if stays else together[0].key, bundle, data, together, until)
+
+    async def _move(
+        self,
+        group: GroupId,
+        bucket: BucketRow,
+        key: str,
+        source: BundleRow,
+        data: bytes,
+        moving: Sequence[OwnedMember],
+        until: float,
+    ) -> None:
+        """Writes the members into a block that `key` owns. What metadata may have taken is left to the orphan sweep."""
+        owner, members = Owner(bucket=bucket.name, key=key), [one.member for one in moving]
+        kept = b"".join([cut_member(data, one) for one in members])
+        policy = policy_of(bucket, self._meta.view.topology())
+        try:
+            new = await self._store.write(kept, policy=policy, owner=owner, deadline=min(until, self._soon()))
+        except DwError:
+            self.unwritable.add(bucket.name)
+            raise
+        if new.not_as_wanted and _losses_survived(new) < _losses_survived(source.owned.stored):
+            self._store.discard((new,))
+            self.unwritable.add(bucket.name)
+            raise Busy("blocks.rewrite_weaker", "a rewritten bundle would be less safe now", hint="bring devices back")
+        starts = accumulate((one.length for one in members[:-1]), initial=0)
+        moved = tuple(replace(one, start=start) for one, start in zip(members, starts, strict=True))
+        command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)
+        if self._meta.version(group) >= ERASURE_VERSION:
+            command = replace(command, source=source.name)
+        try:
+            _MOVED.add((await self._meta.shard(group, command, deadline=self._soon())).count)
+        except (OutcomeUnknown, InvariantViolation):
+            raise
+        except DwError as error:
+            self._store.discard((new,))
+            if not isinstance(error, (NotFound, Conflict)):
+                raise
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + STEP_SECONDS
+
+
+def _losses_survived(stored: StoredBlock) -> int:
+    return parse_scheme(stored.profile).losses_survived - len(stored.missing)

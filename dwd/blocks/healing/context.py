@@ -1,0 +1,20 @@
+"""Groups the healing components of a node that operators inspect and control."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.blocks.devices.pacing import Pacing
+from dwd.blocks.healing.heal_queue import HealQueue
+from dwd.blocks.healing.repair_log import RepairLog
+from dwd.blocks.healing.repair_worker import RepairWorker
+from dwd.blocks.healing.walker import Walker
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HealContext:
+    walker: Walker
+    worker: RepairWorker
+    queue: HealQueue
+    ledger: RepairLog
+    pacing: Pacing

@@ -1,0 +1,127 @@
+"""The counts from a walk over the catalogue: block health, pending work, and moves from and to each device."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.ids import BlockId, DeviceId
+from dwd.blocks.healing.core.needs import BlockNeeds, Urgency
+from dwd.blocks.placement.core.profiles import parse_scheme
+
+BUCKETS_MAX = 10_000
+"""The most buckets whose blocks are counted by the losses that they survive."""
+EXPOSED_MAX = 10_000
+"""Exposed blocks whose age is kept, the oldest first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HealthCounts:
+    """Counts blocks. A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more
+    node makes it unreadable, or one more device if the layout never tolerated the loss of a node.
+    """
+
+    degraded: int = 0
+    at_risk: int = 0
+
+
+@dataclass(slots=True)
+class Amount:
+    """`bytes` of fragments that are to be written."""
+
+    blocks: int = 0
+    bytes: int = 0
+
+    def add(self, blocks: int, size: int) -> None:
+        self.blocks = max(0, self.blocks + blocks)
+        self.bytes = max(0, self.bytes + size)
+
+
+@dataclass(slots=True, kw_only=True)
+class WalkCounts:
+    """The counts of one or more shards. `todo` can be done now; `waiting` counts degraded blocks that cannot be
+    repaired yet. `stranded` is as in `BlockNeeds`. `outgoing` and `incoming` count fragments to move, by device.
+    """
+
+    blocks: int = 0
+    degraded: int = 0
+    at_risk: int = 0
+    unreadable: int = 0
+    waiting: int = 0
+    stranded: int = 0
+    todo: dict[Urgency, Amount] = field(default_factory=dict)
+    outgoing: dict[DeviceId, Amount] = field(default_factory=dict)
+    incoming: dict[DeviceId, Amount] = field(default_factory=dict)
+    exposed: dict[BlockId, int] = field(default_factory=dict)
+    """When each block became exposed, in Unix milliseconds."""
+    survives: dict[str, Counter[int]] = field(default_factory=dict)
+    """By bucket, the blocks seen by how many more devices may be lost; of a shard, and of some buckets if there are too
+    many.
+    """
+    degraded_buckets: set[str] = field(default_factory=set)
+    """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""
+
+    def degrade(self, bucket: str) -> None:
+        if len(self.degraded_buckets) < BUCKETS_MAX:
+            self.degraded_buckets.add(bucket)
+
+    def survive(self, bucket: str, losses: int) -> None:
+        """Counts one block of the bucket that can currently survive `losses` device failures."""
+        if bucket in self.survives or len(self.survives) < BUCKETS_MAX:
+            self.survives.setdefault(bucket, Counter())[losses] += 1
+
+    def count(self, row: StoredBlock, verdict: BlockNeeds, since_ms: int) -> None:
+        self.blocks += 1
+        self.degraded += verdict.degraded
+        self.at_risk += verdict.at_risk
+        self.unreadable += verdict.survives < 0
+        if verdict.exposed and len(self.exposed) < EXPOSED_MAX:
+            self.exposed[row.block] = since_ms
+        self.stranded += verdict.stranded
+        if verdict.cause is None:
+            self.waiting += verdict.degraded
+            return
+        self._todo(row, verdict, 1)
+
+    def healed(self, row: StoredBlock, verdict: BlockNeeds) -> None:
+        """Removes a healed block from the pending work."""
+        self.degraded = max(0, self.degraded - verdict.degraded)
+        self.at_risk = max(0, self.at_risk - verdict.at_risk)
+        self.exposed.pop(row.block, None)
+        self._todo(row, verdict, -1)
+
+    def add(self, other: WalkCounts) -> None:
+        self.blocks += other.blocks
+        self.degraded += other.degraded
+        self.at_risk += other.at_risk
+        self.unreadable += other.unreadable
+        self.waiting += other.waiting
+        self.stranded += other.stranded
+        for mine, others in (
+            (self.outgoing, other.outgoing),
+            (self.incoming, other.incoming),
+        ):
+            for device, amount in others.items():
+                mine.setdefault(device, Amount()).add(amount.blocks, amount.bytes)
+        for urgency, amount in other.todo.items():
+            self.todo.setdefault(urgency, Amount()).add(amount.blocks, amount.bytes)
+        self.exposed.update(other.exposed)
+        if other.degraded:
+            self.degraded_buckets |= other.degraded_buckets
+
+    def _todo(self, row: StoredBlock, verdict: BlockNeeds, sign: int) -> None:
+        size = parse_scheme(row.profile).fragment_length(row.length)
+        self.todo.setdefault(verdict.urgency, Amount()).add(sign, sign * size * len(verdict.moves))
+        for _, source, home in verdict.moves:
+            if source is not None:
+                self.outgoing.setdefault(source, Amount()).add(sign, sign * size)
+            self.incoming.setdefault(home, Amount()).add(sign, sign * size)
+
+
+def summed(countings: Iterable[WalkCounts]) -> WalkCounts:
+    total = WalkCounts()
+    for counting in countings:
+        total.add(counting)
+    return total

@@ -1,0 +1,131 @@
+"""Re-encodes a block under another profile while clients read, copy, overwrite and delete it.
+
+The new fragments get a new block id with the current stamp. So fragments of two profiles never share an id, and the
+orphan sweep treats them like any new block. The row changes by compare-and-swap, and only after all are durable.
+From then on, references to the old block lead to the new one (dwd.meta.core.shard.blocks), and the old fragments are
+garbage. If the swap certainly failed, the new fragments are discarded. If its outcome is unknown, they are left to the
+orphan sweep.
+
+Readers that looked up the old row can read its fragments until the collector's delay ends, and then look it up again
+(dwd.objects.read).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from enum import Enum
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, NotFound, OutcomeUnknown
+from dwd.base.ids import GroupId
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.base.policy import Policy
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme
+from dwd.blocks.placement.policies import class_policy, class_remote_tier
+from dwd.blocks.store import ErasureBlockStore, memory_of
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.control.queries import Topology as ClusterTopology
+from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.jobs.kinds import LeaseLost
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
+"""Has metadata put the second block in the first one's place, as `BlockCatalogue.replace_block`."""
+
+_REENCODED = metrics.counter(
+    "dwd.blocks.reencoded",
+    "Blocks stored anew under another profile",
+    "{block}",
+    labels=("scheme",),
+    needed_by=Audience.PLANNERS,
+)
+
+
+def target_profile(
+    store: ErasureBlockStore, owned: OwnedBlock, bucket: Policy, topology: ClusterTopology
+) -> tuple[Profile, str]:
+    """Returns the profile to use now under the bucket's policy, and the desired scheme to record in the row."""
+    depot = class_remote_tier(owned.storage_class, topology)
+    if depot:
+        return parse_scheme(depot), ""
+    return store.effective(class_policy(owned.storage_class, bucket, topology), owned.stored.length)
+
+
+class ReencodeResult(Enum):
+    STORED = "stored"
+    GONE = "gone"
+    """The block was deleted or changed meanwhile: nothing was done."""
+
+
+class Reencoder:
+    """Stateless; any node may do it for any block."""
+
+    def __init__(self, store: ErasureBlockStore) -> None:
+        self._store = store
+
+    async def reencode(
+        self, owned: OwnedBlock, scheme: Profile, commit: Commit, *, wanted: str = "", deadline: float
+    ) -> ReencodeResult:
+        """Store the block under `scheme`, its row saying that it should be `wanted`. Raises what reading and writing a
+        block raise, LeaseLost, and what `commit` raises but for a block that is not there or not the same any more.
+        """
+        old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
+        deadline = min(deadline, self._store.background.soon(BLOCK_COPY_SECONDS_MAX))
+        async with self._store.background.holding(memory_of(scheme, old.length), deadline=deadline, line=Reencoder):
+            views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
+            stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
+            del views
+        if (stored.length, stored.crc32c) != (old.length, old.crc32c):
+            self._store.discard((stored,))
+            raise Corrupt("blocks.block_checksum", f"block {old.block.hex()} changed while it was stored anew")
+        new = replace(
+            old,
+            block=stored.block,
+            profile=stored.profile,
+            layout_epoch=stored.layout_epoch,
+            handoffs=stored.handoffs,
+            missing=stored.missing,
+            wanted=wanted,
+        )
+        try:
+            await commit(old, new)
+        except (OutcomeUnknown, LeaseLost, InvariantViolation):
+            raise  # the row may name the new block: if it does not, the orphan sweep finds its fragments
+        except DwError as error:
+            self._store.discard((new,))
+            if isinstance(error, (NotFound, Conflict)):
+                return ReencodeResult.GONE
+            raise
+        _REENCODED.add(1, scheme=new.profile)
+        return ReencodeResult.STORED
+
+    async def upgrade(
+        self, catalogue: BlockCatalogue, group: GroupId, owned: OwnedBlock, *, deadline: float
+    ) -> ReencodeResult | None:
+        """Store a block as its row says it should be, if there are devices for that now, or as what stands in for that
+        where the layout has become too small for what it is; None: neither. Raises as `reencode`.
+        """
+        old = owned.stored
+        if old.wanted == old.profile:
+            return await _unless_gone(catalogue.update_block(group, old, replace(old, wanted=""), deadline=deadline))
+        scheme = self._store.better(old, owned.bucket)
+        if scheme is None:
+            return None
+        wanted = old.wanted or old.profile
+        return await self.reencode(
+            owned,
+            scheme,
+            lambda a, b: catalogue.replace_block(group, a, b, deadline=deadline),
+            wanted="" if scheme.scheme == wanted else wanted,
+            deadline=deadline,
+        )
+
+
+async def _unless_gone(change: Awaitable[None]) -> ReencodeResult:
+    try:
+        await change
+    except (NotFound, Conflict):
+        return ReencodeResult.GONE
+    return ReencodeResult.STORED

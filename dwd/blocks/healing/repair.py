@@ -1,0 +1,370 @@
+"""Makes blocks whole again, and moves them to where the newest layout wants them: one procedure for both.
+
+The shard's leader plans where each fragment goes, and orders it from the node that is to hold it
+(`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
+compare-and-swap, and only then is what it no longer names deleted. Each step is taken once for a whole batch.
+
+Invariants, which make it safe at any point and any number of times at once:
+* a row begins to name a place only after a copy was written there for that very change: no copy that was lying about is
+  ever relied on, so whoever removes strays (`dwd.blocks.healing.orphans`) cannot meet one that is about to be named;
+* a deletion names the copies it saw before the row changed: what somebody wrote there since stays;
+* the shard refuses a change whose copies were written too long ago (meta.repair_too_old).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from itertools import chain
+
+import structlog
+
+from dwd.base import wire
+from dwd.base.blocks import Handoff, StoredBlock
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_of
+from dwd.blocks.devices.fragments import CopyKey, Fragments
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.healing.batch import run_all, update_rows
+from dwd.blocks.healing.core.needs import ClusterState, cluster_state_of, maker_of
+from dwd.blocks.healing.gc import delete_all
+from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder, Rebuilds, RebuiltBlock
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.core.substitutes import substitute
+from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
+from dwd.blocks.reader import locations
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock
+from dwd.meta.core.shard.rows import OwnedBlock
+
+DEAD_AFTER_MS = 600_000
+DELETE_SECONDS = 10.0
+ORDER_SHARE = 0.5
+"""An order gets this share of the time that is left, so that another node can be tried and the rows be changed."""
+
+_log = structlog.get_logger("dwd.blocks")
+
+
+class Outcome(Enum):
+    WHOLE = "whole"
+    """Every fragment is where it belongs."""
+    BETTER = "better"
+    """Something was done, something is still on loan or away."""
+    WAITING = "waiting"
+    """Nothing can be done before devices come back or the layout changes."""
+    GONE = "gone"
+    """The block was deleted or changed meanwhile."""
+    LATER = "later"
+    """Its turn did not come on the node that is to rebuild it."""
+    FAILED = "failed"
+    """The account's error says why."""
+
+
+@dataclass(slots=True, kw_only=True)
+class RepairResult:
+    """What was done for one block. `read` and `written` are fragments as (index, device)."""
+
+    outcome: Outcome = Outcome.WAITING
+    decoded: bool = False
+    """The whole block was read to make what was missing; else fragments were copied as they are."""
+    read: set[tuple[int, DeviceId]] = field(default_factory=set)
+    written: set[tuple[int, DeviceId]] = field(default_factory=set)
+    read_bytes: int = 0
+    written_bytes: int = 0
+    error: DwError | None = None
+
+    def fail(self, error: DwError) -> None:
+        self.outcome, self.error = Outcome.FAILED, error
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Plan:
+    """`final[i]`: where fragment i will be, None: nowhere. `make`: those to be written there."""
+
+    final: tuple[DeviceId | None, ...]
+    make: tuple[int, ...]
+
+    def wanted(self) -> list[tuple[int, DeviceId]]:
+        return [(index, device) for index in self.make if (device := self.final[index]) is not None]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Batch:
+    """What the blocks of one repair share. No fragment was written for them before `began`."""
+
+    group: GroupId
+    layout: Layout
+    urgent: bool
+    began: Stamp
+    deadline: float
+
+
+@dataclass(slots=True, kw_only=True)
+class _Work:
+    """One block under repair, and which devices would not take it: each is asked once."""
+
+    owned: OwnedBlock
+    layout: Layout
+    world: ClusterState
+    places: Mapping[int, DeviceId]
+    target: tuple[DeviceId, ...]
+    account: RepairResult
+    refused: set[DeviceId] = field(default_factory=set)
+    refusal: DwError | None = None
+    unread: set[int] = field(default_factory=set)
+    """Fragments that could not be had from where the row says."""
+    here: bool = False
+    """The target cannot make the fragments, so this node makes them and sends them there."""
+
+    @property
+    def row(self) -> StoredBlock:
+        return self.owned.stored
+
+    def take(self, order: BlockOrder, report: RebuiltBlock) -> None:
+        """Enter a report that tells of no failure."""
+        account = self.account
+        account.decoded |= report.decoded
+        account.read.update((at.index, at.device) for at in report.read)
+        account.read_bytes += report.read_bytes
+        account.written.update((at.index, at.device) for at in report.written)
+        account.written_bytes += len(report.written) * parse_scheme(self.row.profile).fragment_length(self.row.length)
+        self.unread.update(report.unread)
+        self.refused.update(at.device for at in order.make if at not in report.written)
+        if report.refusal and self.refusal is None:
+            self.refusal = wire.decode(report.refusal)
+
+
+class Repairer:
+    """Leads repairs. `rebuilder` makes fragments on this node, and `others` reaches those of the other nodes."""
+
+    def __init__(
+        self,
+        *,
+        topology: Topology,
+        fragments: Fragments,
+        rebuilder: Rebuilder,
+        others: Rebuilds,
+        anew: Reencoder,
+        catalogue: BlockCatalogue,
+        clock: Clock,
+        dead_after_ms: int = DEAD_AFTER_MS,
+    ) -> None:
+        self._topology, self._fragments = topology, fragments
+        self._rebuilder, self._others, self._anew = rebuilder, others, anew
+        self._catalogue, self._clock, self._dead_after_ms = catalogue, clock, dead_after_ms
+        self._recount = Recount(topology=topology, fragments=fragments, clock=clock)
+
+    async def repair(
+        self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool = False
+    ) -> list[RepairResult]:
+        """Repair up to ORDER_BLOCKS_MAX blocks, and tell what became of each. Raises Unavailable without a layout."""
+        layout, now_ms = self._topology.layout(), self._clock.unix_ms()
+        world = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
+        world = world.for_exposed_blocks() if urgent else world
+        batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
+        accounts, works = [RepairResult() for _ in blocks], []
+        for owned, account in zip(blocks, accounts, strict=True):
+            try:
+                upgraded = await self._anew.upgrade(self._catalogue, group, owned, deadline=deadline)
+                if upgraded is not None:
+                    account.decoded = upgraded is ReencodeResult.STORED
+                    account.outcome = Outcome.WHOLE if account.decoded else Outcome.GONE
+                    continue
+                places = locations(self._topology, owned.stored)
+            except DwError as error:
+                account.fail(error)
+                continue
+            target = layout.places(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
+            works.append(_Work(owned=owned, layout=layout, world=world, places=places, target=target, account=account))
+        await self._advance(batch, works)
+        return accounts
+
+    async def _advance(self, batch: _Batch, works: Sequence[_Work]) -> None:
+        """Commit the blocks that have all their fragments, and order what the others lack, all side by side."""
+        ready: list[tuple[_Work, _Plan]] = []
+        orders: dict[NodeId, list[tuple[_Work, BlockOrder]]] = {}
+        for work in works:
+            plan = self._plan(work)
+            make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
+            if make:
+                target = self._topology.devices()[maker_of(work.row, [at.device for at in make])].node
+                order = BlockOrder(owned=work.owned, make=make, unread=tuple(sorted(work.unread)))
+                orders.setdefault(self._topology.local_node if work.here else target, []).append((work, order))
+            else:
+                ready.append((work, plan))
+        steps = [self._order(batch, *each) for each in orders.items()]
+        await run_all([*steps, self._commit(batch, ready)] if ready else steps)
+
+    async def _order(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
+        """Have a node make fragments, and go on with the blocks. Each pass writes a fragment, gives up a device or
+        takes the block over, so the passes end.
+        """
+        again = []
+        for (work, order), report in zip(ordered, await self._ask(batch, node, [o for _, o in ordered]), strict=True):
+            if report is None:
+                work.account.outcome = Outcome.LATER
+                continue
+            failure = wire.decode(report.failure) if report.failure else None
+            if failure is None:
+                work.take(order, report)
+            elif node == self._topology.local_node or isinstance(failure, Corrupt):
+                work.account.fail(failure)
+                continue
+            else:
+                work.here = True
+            again.append(work)
+        await self._advance(batch, again)
+
+    async def _ask(self, batch: _Batch, node: NodeId, blocks: Sequence[BlockOrder]) -> list[RebuiltBlock | None]:
+        """Return a report for each block, or None where it was not begun. A node's silence counts as its device's
+        refusal, unless the block has other targets that are not to blame.
+        """
+        order = RebuildOrder(blocks=tuple(blocks), layout_epoch=batch.layout.epoch, urgent=batch.urgent)
+        now = self._clock.monotonic()
+        deadline = now + ORDER_SHARE * (batch.deadline - now)
+        try:
+            if node == self._topology.local_node:
+                report = await self._rebuilder.rebuild(order, deadline=deadline)
+            else:
+                report = await self._others.rebuild(node, order, deadline=deadline)
+        except DwError as error:
+            _log.info("an order to rebuild was not carried out", peer=hex_id(node), error=str(error))
+            why, silent = wire.encode(error), isinstance(error, (Unavailable, DeadlineExceeded))
+            refused, failed = RebuiltBlock(refusal=why), RebuiltBlock(failure=why)
+            return [refused if silent and len(block.make) == 1 else failed for block in blocks]
+        return [*report.blocks, *[None] * (len(blocks) - len(report.blocks))]
+
+    async def _commit(self, batch: _Batch, ready: Sequence[tuple[_Work, _Plan]]) -> None:
+        """Change the rows, then delete the copies that they gave up."""
+        changed, updates = [], []
+        for work, plan in ready:
+            new = _row(work.row, plan, work.target, batch.layout.epoch)
+            if new != work.row:
+                changed.append((work, plan))
+                updates.append(UpdateBlock(old=work.row, new=new, made=batch.began if work.account.written else NEVER))
+            elif work.refusal is not None and not work.account.written:
+                work.account.fail(work.refusal)
+            else:
+                short = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
+                work.account.outcome = Outcome.WAITING if short else Outcome.WHOLE
+        left = await self._left(changed, batch.deadline)
+        errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
+        swapped: set[BlockId] = set()
+        deleted: dict[DeviceId, list[FragmentKey]] = {}
+        for (work, _), update, error in zip(changed, updates, errors, strict=True):
+            if error is None:
+                swapped.add(work.row.block)
+                work.account.outcome = Outcome.BETTER if update.new.not_as_wanted else Outcome.WHOLE
+            elif isinstance(error, NotFound):  # its id never comes back: so goes what was written for it
+                work.account.outcome = Outcome.GONE
+                for index, device in work.account.written:
+                    deleted.setdefault(device, []).append(FragmentKey(work.row.block, index))
+            elif isinstance(error, Conflict):  # somebody else repaired it: what we wrote may be what its row names
+                work.account.outcome = Outcome.GONE
+            else:
+                work.account.fail(error)
+        await self._forget({device: [c for c in copies if c.key.block in swapped] for device, copies in left.items()})
+        await run_all([delete_all(self._fragments, self._clock, *each) for each in deleted.items()])
+
+    def _plan(self, work: _Work) -> _Plan:
+        """Where each fragment will be: no two on one device, bar those that lie so already and can go nowhere else."""
+        fragments = range(len(work.target))
+        final: list[DeviceId | None] = [None] * len(work.target)
+        make: list[int] = []
+        for index in fragments:
+            if work.places.get(index) == work.target[index] not in final and self._there(index, work):
+                final[index] = work.target[index]
+        for index in fragments:  # what can only stay
+            if final[index] is None and not self._takes(work.target[index], work):
+                self._stay(index, work, final)
+        for index in fragments:
+            home = work.target[index]
+            if final[index] is None and home not in final and self._takes(home, work):
+                final[index] = home
+                make.append(index)
+        for index in fragments:
+            self._stay(index, work, final)
+        self._lend(work, final, make)
+        for index in fragments:
+            now = work.places.get(index)
+            if final[index] is None and self._may_return(now) and index not in work.unread:
+                final[index] = now  # no better place: what may come back is not given up
+        return _Plan(final=tuple(final), make=tuple(make))
+
+    def _there(self, index: int, work: _Work) -> bool:
+        now = work.places.get(index)
+        known = now is not None and now in self._topology.devices()
+        return known and now not in work.world.dead and index not in work.unread
+
+    def _stay(self, index: int, work: _Work, final: list[DeviceId | None]) -> None:
+        """Leave the fragment where it is, if that is as good as any other place."""
+        now = work.places.get(index)
+        if final[index] is None and self._there(index, work) and now not in work.world.leaving and now not in final:
+            final[index] = now
+
+    def _may_return(self, device: DeviceId | None) -> bool:
+        view = self._topology.devices().get(device) if device is not None else None
+        return view is not None and view.health is not DeviceHealth.LOST
+
+    def _takes(self, device: DeviceId, work: _Work) -> bool:
+        view = self._topology.devices().get(device)
+        return view is not None and view.writable and self._rebuilder.answers(device) and device not in work.refused
+
+    def _lend(self, work: _Work, final: list[DeviceId | None], make: list[int]) -> None:
+        """Find places for fragments that are nowhere good and whose own device cannot take them."""
+        if None not in final:
+            return
+        devices = self._topology.devices()
+        order = dict.fromkeys(chain(work.layout.device_list(work.layout.partition_of(work.row.block)), sorted(devices)))
+        nodes = {device: view.node for device, view in devices.items()}
+        domains = goal_domains(self._topology, self._topology.goal(work.owned.bucket))
+        for index, place in enumerate(final):
+            if place is None:
+                found = substitute(index, final, order, nodes, lambda one: self._takes(one, work), domains=domains)
+                if found is not None:
+                    final[index] = found
+                    make.append(index)
+
+    async def _left(self, changed: Sequence[tuple[_Work, _Plan]], deadline: float) -> dict[DeviceId, list[CopyKey]]:
+        """Return the copies that the new rows give up, as they are before the rows change."""
+        leaving: dict[DeviceId, list[tuple[BlockId, int]]] = {}
+        for work, plan in changed:
+            for index, device in work.places.items():
+                if plan.final[index] not in {None, device}:
+                    leaving.setdefault(device, []).append((work.row.block, index))
+        asked = {device: [block for block, _ in keys] for device, keys in leaving.items()}
+        held = await self._recount.ask(asked, verify=False, deadline=deadline)
+        return {
+            device: [CopyKey(found[key].key, found[key].copy) for key in keys if key in found]
+            for device, keys in leaving.items()
+            if (found := held.get(device))
+        }
+
+    async def _forget(self, left: Mapping[DeviceId, list[CopyKey]]) -> None:
+        """Delete copies as far as their devices answer. What stays is a stray."""
+
+        async def forget(device: DeviceId, copies: list[CopyKey]) -> None:
+            with suppress(DwError):
+                await self._fragments.delete_copies(device, copies, deadline=self._clock.monotonic() + DELETE_SECONDS)
+
+        await run_all([forget(device, copies) for device, copies in left.items() if copies])
+
+
+def _row(row: StoredBlock, plan: _Plan, target: tuple[DeviceId, ...], epoch: LayoutEpoch) -> StoredBlock:
+    return replace(
+        row,
+        layout_epoch=epoch,
+        handoffs=tuple(
+            Handoff(index=index, device=device)
+            for index, device in enumerate(plan.final)
+            if device is not None and device != target[index]
+        ),
+        missing=tuple(index for index, device in enumerate(plan.final) if device is None),
+    )

@@ -1,0 +1,67 @@
+"""What dashboards watch of healing, in the shards that this node leads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import ExitStack
+
+from dwd.base.clock import Clock
+from dwd.blocks.healing.core.needs import Urgency
+from dwd.blocks.healing.counts import Amount, WalkCounts
+from dwd.runtime.observability.metrics import Audience, Reading, gauge
+
+_EXPOSED = gauge(
+    "dwd.blocks.exposed.age",
+    "Age of the oldest block that is one loss from unreadable",
+    "s",
+    needed_by=Audience.ON_CALL,
+)
+_BYTES = gauge(
+    "dwd.blocks.heal.todo",
+    "Bytes of fragments to be written, by urgency",
+    "By",
+    labels=("urgency",),
+    needed_by=Audience.ON_CALL,
+)
+_BLOCKS = gauge(
+    "dwd.blocks.heal.blocks",
+    "Blocks to be healed or moved, by urgency",
+    "{block}",
+    labels=("urgency",),
+    needed_by=Audience.ON_CALL,
+)
+_PROGRESS = gauge(
+    "dwd.blocks.heal.progress",
+    "Share of the rebuild under way that is done, without moves; 1 when there is none",
+    "1",
+    needed_by=Audience.ON_CALL,
+)
+_PARKED = gauge("dwd.blocks.heal.parked", "Blocks that could not be healed", "{block}", needed_by=Audience.ON_CALL)
+
+
+def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int], clock: Clock) -> Callable[[], None]:
+    """Reports what the walks have counted. Returns what ends that."""
+    most_bytes = 0
+
+    def age() -> float:
+        oldest = min(counting().exposed.values(), default=0)
+        return max(0.0, (clock.unix_ms() - oldest) / 1000) if oldest else 0.0
+
+    def todo(size: Callable[[Amount], int]) -> Reading:
+        found = counting().todo
+        return [(size(found.get(urgency, Amount())), {"urgency": urgency.name.lower()}) for urgency in Urgency]
+
+    def progress() -> float:
+        """A rebuild is as large as the most that was seen to be left of it."""
+        nonlocal most_bytes
+        left = sum(amount.bytes for urgency, amount in counting().todo.items() if urgency is not Urgency.MOVE)
+        most_bytes = max(most_bytes, left) if left else 0
+        return 1 - left / most_bytes if left else 1.0
+
+    watches = ExitStack()
+    watches.callback(_EXPOSED.watch(age))
+    watches.callback(_BYTES.watch(lambda: todo(lambda amount: amount.bytes)))
+    watches.callback(_BLOCKS.watch(lambda: todo(lambda amount: amount.blocks)))
+    watches.callback(_PROGRESS.watch(progress))
+    watches.callback(_PARKED.watch(parked))
+    return watches.close

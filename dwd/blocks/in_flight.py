@@ -1,0 +1,83 @@
+"""Tracks the in-flight fragment requests of one block, so that their caller wakes once for all of them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Generic, TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.runtime.tasks import Tasks
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+
+class InFlight(Generic[Q, A]):
+    """`requests` holds each request until `ended` has returned it or it was dropped."""
+
+    __slots__ = ("_clock", "_ended", "_failed", "_for_all", "_tasks", "_waiter", "requests")
+
+    def __init__(self, tasks: Tasks, clock: Clock) -> None:
+        self._tasks, self._clock = tasks, clock
+        self.requests: dict[asyncio.Future[A], Q] = {}
+        self._ended: dict[asyncio.Future[A], float] = {}
+        self._waiter: asyncio.Future[None] | None = None
+        self._for_all = self._failed = False
+
+    def begin(self, request: Q, ask: Callable[[], Awaitable[A]]) -> None:
+        """Call `ask`. It costs a task only where it returns a coroutine. A refusal counts as its answer."""
+        answer: asyncio.Future[A]
+        try:
+            asked = ask()
+        except DwError as error:
+            asked = answer = asyncio.get_running_loop().create_future()
+            answer.set_exception(error.with_traceback(None))  # this frame would close a cycle around the fragment
+        if not isinstance(asked, asyncio.Future):
+            asked = self._tasks.spawn(asked, name="fragment")  # type: ignore[arg-type]  # it is a coroutine
+        answer = asked
+        self.requests[answer] = request
+        if answer.done():
+            self._note(answer)
+        else:
+            answer.add_done_callback(self._note)
+
+    async def wait(self, seconds: float, *, for_all: bool) -> None:
+        """Wait at most `seconds` for a request to end. With `for_all`, wait until all have ended or one has failed."""
+        self._for_all = for_all
+        if not self._enough():
+            loop = asyncio.get_running_loop()
+            self._waiter = loop.create_future()
+            timer = loop.call_later(seconds, self._wake)
+            try:
+                await self._waiter
+            finally:
+                timer.cancel()
+        self._failed = False
+
+    def ended(self) -> tuple[Q, asyncio.Future[A], float] | None:
+        """Take the request that ended first, with its answer and the monotonic time at which that came."""
+        answer = next(iter(self._ended), None)
+        return None if answer is None else (self.requests.pop(answer), answer, self._ended.pop(answer))
+
+    def drop(self, answer: asyncio.Future[A]) -> None:
+        """Cancel a request and forget it."""
+        answer.cancel()
+        del self.requests[answer]
+        self._ended.pop(answer, None)
+
+    def _note(self, answer: asyncio.Future[A]) -> None:
+        failed = answer.cancelled() or answer.exception() is not None
+        if answer in self.requests:
+            self._ended[answer] = self._clock.monotonic()
+            self._failed |= failed
+            if self._enough():
+                self._wake()
+
+    def _enough(self) -> bool:
+        return self._failed or len(self._ended) >= (len(self.requests) if self._for_all else 1)
+
+    def _wake(self) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)

@@ -1,0 +1,85 @@
+"""Computes how the loss of one more failure domain affects blocks that are placed according to a layout.
+
+Invariants: a device that is down counts as lost once, whichever domain is also lost. The worst partition decides.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Protocol, assert_never
+
+from dwd.base.ids import DeviceId, NodeId
+from dwd.base.policy import Goal
+from dwd.blocks.placement.core.layout import Layout
+
+_DOWN = -1
+
+
+class Located(Protocol):
+    """A device with its place."""
+
+    @property
+    def device(self) -> DeviceId: ...
+    @property
+    def node(self) -> NodeId: ...
+    @property
+    def zone(self) -> str: ...
+    @property
+    def rack(self) -> str: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FragmentLosses:
+    """Counts the fragments of one block that are out of reach, in the partition where they are most.
+
+    `now` counts those on devices that are down. `then` adds those of one domain; it lacks the domains that hold none.
+    """
+
+    now: int
+    then: Mapping[Hashable, int]
+
+
+def domain_of(device: Located, level: Goal) -> Hashable:
+    """Returns the domain of that level in which the device lies. Racks of two zones may have the same name."""
+    match level:
+        case Goal.ZONE:
+            return device.zone
+        case Goal.RACK:
+            return device.zone, device.rack
+        case Goal.NODE:
+            return device.node
+        case Goal.DEVICE | Goal.NONE:
+            return device.device
+        case _:
+            assert_never(level)
+
+
+def domains_by_device(devices: Iterable[Located], level: Goal) -> dict[DeviceId, Hashable]:
+    return {device.device: domain_of(device, level) for device in devices}
+
+
+def fragment_losses(layout: Layout, fragments: int, domains: Mapping[DeviceId, Hashable]) -> FragmentLosses:
+    """Looks at every partition once. `domains` holds the devices that are up; all others count as down."""
+    names = list(dict.fromkeys(domains.values()))
+    numbers = {name: number for number, name in enumerate(names)}
+    of_slot = [numbers[domains[one.device]] if one.device in domains else _DOWN for one in layout.devices]
+    width = layout.width
+    ranks = [[of_slot[slot] for slot in layout.slots[rank % width :: width]] for rank in range(fragments)]
+    holding = set[int]().union(*ranks)
+    now, then = 0, [int(number in holding) for number in range(len(names))]
+    # Most partitions have every fragment up and in a domain of its own, and so say no more than that.
+    for stripe in {one for one in zip(*ranks, strict=True) if _DOWN in one or len(set(one)) < fragments}:
+        down = stripe.count(_DOWN)
+        now = max(now, down)
+        for number in stripe:
+            if number != _DOWN and (gone := down + stripe.count(number)) > then[number]:
+                then[number] = gone
+    return FragmentLosses(now=now, then={name: max(now, gone) for name, gone in zip(names, then, strict=True) if gone})
+
+
+def outlives(places: Iterable[DeviceId | None], domains: Mapping[DeviceId, Hashable], parity: int) -> bool:
+    """Returns whether a block stays readable whichever one domain is lost. A place of None is a missing fragment."""
+    held = Counter(None if device is None else domains.get(device) for device in places)
+    return held.pop(None, 0) + max(held.values(), default=0) <= parity

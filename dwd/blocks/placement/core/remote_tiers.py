@@ -1,0 +1,52 @@
+"""Remote tiers: locations on other S3 servers that store the blocks of a storage class.
+
+A tier is written REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. Its scheme, "depot-" and 16 hex digits, derives only from that
+text. Block rows store the scheme, and a cluster setting of that name stores the text. So a scheme always means the same
+location, and two operators cannot define it differently.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import dataclass
+
+from dwd.base.blocks import DEPOT_MARK
+from dwd.base.errors import InvalidArgument
+
+SCHEME = re.compile(DEPOT_MARK + "[0-9a-f]{16}")
+PREFIX_CHARACTERS_MAX = 128
+_TEXT = re.compile(r"([a-zA-Z0-9][a-zA-Z0-9._-]{0,62})/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:/([!-.0-~][!-~]*))?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoteTier:
+    """The location of a remote tier. `prefix` has no trailing slash."""
+
+    remote: str
+    bucket: str
+    prefix: str = ""
+
+    def __str__(self) -> str:
+        return "/".join(part for part in (self.remote, self.bucket, self.prefix) if part)
+
+    @property
+    def scheme(self) -> str:
+        """The tier's name in block rows."""
+        return f"{DEPOT_MARK}{hashlib.sha256(str(self).encode()).hexdigest()[:16]}"
+
+
+def is_remote_tier(scheme: str) -> bool:
+    return SCHEME.fullmatch(scheme) is not None
+
+
+def parse_remote_tier(text: str) -> RemoteTier:
+    """Raises InvalidArgument blocks.depot."""
+    match = _TEXT.fullmatch(text.rstrip("/"))
+    if match is None or len(match[3] or "") > PREFIX_CHARACTERS_MAX:
+        raise InvalidArgument(
+            "blocks.depot",
+            f"not a place on a remote: {text[:80]!r}",
+            hint="write REMOTE/BUCKET or REMOTE/BUCKET/PREFIX; `dwctl remote list` shows the remotes",
+        )
+    return RemoteTier(remote=match[1], bucket=match[2], prefix=match[3] or "")

@@ -1,0 +1,26 @@
+"""The survival goal of a bucket: the kind of failure domain whose loss its objects must survive."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.policy import Goal, Policy
+from dwd.base.settings.declaration import Level, Setting, Stored
+from dwd.base.settings.kinds import OneOf
+from dwd.meta.core.control.rows import BucketRow
+
+GOAL = Setting(
+    name="survival.goal",
+    kind=OneOf({goal.value: goal for goal in Goal}),
+    default=Goal.NONE,
+    per=Level.BUCKET,
+    affects="Objects must survive the loss of any one domain of this kind. The profile auto chooses accordingly. A "
+    "write that would not survive is refused, unless its bucket allows a fallback. Stored objects stay as they are.",
+    portable=False,
+)
+
+
+def policy_of(bucket: BucketRow, settings: Stored) -> Policy:
+    """Returns all that the bucket asks of the block store: its own policy and its goal."""
+    goal = GOAL.of(settings, bucket=bucket.name)
+    return bucket.policy if goal is Goal.NONE else replace(bucket.policy, goal=goal)

@@ -1,0 +1,53 @@
+"""What a bucket's policy means on the cluster as it is: by its settings, and by the domains of a layout."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from dwd.base.policy import Policy
+from dwd.base.settings.declaration import TIER, Stored
+from dwd.blocks.placement.core import classes
+from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.domains import Domains, domains_of
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.losses import Located
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.settings import CLASS_PLACES
+
+
+def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
+    """What objects of the class ask of the devices here, in a bucket of that policy; empty: the standard class. Blocks
+    of a class that has a depot are stored as the class means by itself, until they are there.
+    """
+    if not storage_class:
+        return bucket
+    profile = _class_place(storage_class, stored)
+    return classes.class_policy(storage_class, bucket, "" if is_remote_tier(profile) else profile)
+
+
+def class_remote_tier(storage_class: str, stored: Stored) -> str:
+    """The scheme of the depot where blocks of the class are kept; empty: it has none."""
+    scheme = _class_place(storage_class, stored)
+    return scheme if is_remote_tier(scheme) else ""
+
+
+def choice_on(policy: Policy, layout: Layout, stored: Stored) -> Choice:
+    """What the policy means on that layout. Raises InvalidArgument blocks.unknown_profile."""
+    return choose(policy, layout_domains(layout), TIER.of(stored))
+
+
+def layout_domains(layout: Layout) -> Domains:
+    """Of the devices that stand in the layout."""
+    return device_domains(layout.devices)
+
+
+def device_domains(devices: Collection[Located]) -> Domains:
+    nodes = domains_of((d.zone, d.node) for d in devices)
+    racks = domains_of((d.zone, d.rack) for d in devices)
+    return replace(nodes, racks=racks.zones) if racks.nodes > len(racks.zones) else nodes
+
+
+def _class_place(storage_class: str, stored: Stored) -> str:
+    setting = CLASS_PLACES.get(storage_class)
+    return (setting and setting.of(stored)) or ""

@@ -1,0 +1,55 @@
+"""The settings of the cluster that steer where and how blocks are stored."""
+
+from __future__ import annotations
+
+from dwd.base.policy import AUTO
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import SWITCH, Kind, OrWord
+from dwd.blocks.placement.core.classes import STANDARD, STORAGE_CLASSES
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+
+
+class _Profile(Kind[str]):
+    @property
+    def allowed(self) -> str:
+        return f"{AUTO} or another profile of `dwctl profile list`"
+
+    def parse(self, text: str) -> str:
+        text = text.lower()
+        if text != AUTO:
+            parse_profile(text)
+        return text
+
+
+class _ProfileOrDepot(_Profile):
+    def parse(self, text: str) -> str:
+        return text if is_remote_tier(text) else super().parse(text)
+
+
+AUTOMATIC_LAYOUT = Setting(
+    name="layout.automatic",
+    kind=SWITCH,
+    default=True,
+    affects="With on, the layout follows the devices as they come and go, and data moves. With off, a new layout is "
+    "only staged, and waits for `dwctl layout apply`.",
+    portable=False,
+)
+DEFAULT_PROFILE = Setting(
+    name="blocks.default_profile",
+    kind=_Profile(),
+    default=AUTO,
+    affects="New buckets get this profile unless they name one. Existing buckets keep theirs.",
+)
+CLASS_PLACES = {
+    name: Setting(
+        name=f"storage_class.{name}",
+        kind=OrWord(_ProfileOrDepot(), "default"),
+        default=None,
+        affects=f"Objects that enter the storage class {name} are stored under this profile. "
+        "`dwctl storage-class set --remote` keeps them in a depot on another server instead.",
+    )
+    for name in STORAGE_CLASSES
+    if name != STANDARD
+}
+"""Each storage class has a setting. Its value is a profile or a depot's scheme; None keeps the class's default."""

@@ -1,0 +1,378 @@
+"""Reads a block from the fastest sufficient set of fragments, and returns only verified bytes.
+
+While the data fragments that cover the range respond, only their bytes are fetched and nothing is decoded.
+If one fails, is corrupt, or is slower than its device's p95, the same columns are requested from more fragments,
+and any K of them rebuild the range. Devices that are much slower than the others are tried last, and one small probe
+per second detects their recovery. The balancing strategy chooses among equal devices.
+Missing and corrupt fragments are reported to repair.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from dwd.base.balance import Balancer
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.ids import DeviceId
+from dwd.blocks.codec import Piece, pieces_of, rebuild
+from dwd.blocks.devices.fragments import Fetched, Fragments
+from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
+from dwd.blocks.in_flight import InFlight
+from dwd.blocks.latency import Latencies
+from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.reports import Reports
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+LAYOUT_SECONDS = 5.0
+"""How long a read waits for this node to learn of a layout that a row names."""
+LAYOUT_LOOK_SECONDS = 0.02
+PROBE_DEADLINE_SECONDS = 10.0
+KNOWN_DOWN = "known_down"
+"""A field of blocks.unreadable: control says that too many of the block's devices are down, so waiting is of no use."""
+
+_DEGRADED = metrics.counter(
+    "dwd.blocks.reads.degraded",
+    "Reads that needed other fragments than the first choice",
+    "1",
+    needed_by=Audience.ON_CALL,
+)
+
+
+def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
+    """Returns each fragment's device according to the row. Raises Unavailable if the layout is not known here."""
+    layout = topology.layout_of(block.layout_epoch)
+    if layout is None:
+        raise Unavailable("blocks.layout_unknown", f"layout {block.layout_epoch} is not known here")
+    where = dict(enumerate(layout.places(block.block, parse_scheme(block.profile).fragments)))
+    for handoff in block.handoffs:
+        where[handoff.index] = handoff.device
+    for index in block.missing:
+        where.pop(index, None)
+    return where
+
+
+def mismatch(head: FragmentHead, block: StoredBlock) -> bool:
+    """Returns whether a fragment's header contradicts the row: it is stale, swapped, or from another block."""
+    return (
+        head.key.block != block.block
+        or head.scheme != block.profile
+        or head.block_length != block.length
+        or head.block_crc32c != block.crc32c
+    )
+
+
+class BlockReader:
+    def __init__(
+        self,
+        *,
+        topology: Topology,
+        fragments: Fragments,
+        latencies: Latencies,
+        reports: Reports,
+        tasks: Tasks,
+        clock: Clock,
+        balancer: Balancer,
+    ) -> None:
+        self.topology, self.fragments, self.latencies = topology, fragments, latencies
+        self.reports, self.tasks, self.clock = reports, tasks, clock
+        self._balancer = balancer
+
+    async def read(
+        self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
+    ) -> list[memoryview]:
+        """Implements `BlockStore.read`."""
+        if length <= 0 or offset >= block.length:
+            return []
+        if self.topology.layout_of(block.layout_epoch) is None:
+            await self._know_layout(block, deadline)
+        profile = parse_scheme(block.profile)
+        pieces = pieces_of(profile, block.length, offset, length)
+        suspects: list[int] = [-1]
+        for suspect in suspects:
+            gathering = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
+            views = await gathering.run(deadline)
+            if offset > 0 or length < block.length or _checksum(views) == block.crc32c:
+                if suspect >= 0:
+                    self.reports.add(block, owner, suspect, "wrong")
+                return views
+            suspects.extend(index for index in gathering.used if index not in suspects)
+        raise Corrupt("blocks.block_checksum", f"block {block.block.hex()} fails its checksum", block=block.block.hex())
+
+    async def _know_layout(self, block: StoredBlock, deadline: float) -> None:
+        """A row may name a layout that this node's copy of control is about to learn of: wait for it a little."""
+        until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
+        known = False
+        while not known and self.clock.monotonic() < until:
+            await asyncio.sleep(LAYOUT_LOOK_SECONDS)
+            known = self.topology.layout_of(block.layout_epoch) is not None
+
+    def order(self, where: Mapping[int, DeviceId]) -> list[int]:
+        """Returns fragment indexes, best source first: responsive, not slow, near, then by the strategy."""
+        devices, local = self.topology.devices(), self.topology.local_node
+        indexes = list(where)
+        loads = []
+        for index in indexes:
+            view = devices.get(where[index])
+            loads.append(self.latencies.load(where[index], float(max(1, view.weight)) if view is not None else 1.0))
+        rank = {indexes[at]: position for position, at in enumerate(self._balancer.order(loads))}
+
+        def cost(index: int) -> tuple[bool, bool, bool, int]:
+            device = where[index]
+            view = devices.get(device)
+            return (
+                not self.answers(device),
+                self.latencies.sluggish(device),
+                view is None or view.node != local,
+                rank[index],
+            )
+
+        return sorted(where, key=cost)
+
+    def answers(self, device: DeviceId) -> bool:
+        view = self.topology.devices().get(device)
+        return (
+            view is not None
+            and view.health is DeviceHealth.UP
+            and self.latencies.usable(device, came_back_ms=view.changed_ms)
+        )
+
+    def probe_if_due(self, device: DeviceId, key: FragmentKey) -> None:
+        """Probes a slow device in the background, to measure its latency and detect its recovery."""
+        if self.answers(device) and self.latencies.probe(device):
+            _ = self.tasks.spawn(self._probe(device, key), name="probe")
+
+    async def _probe(self, device: DeviceId, key: FragmentKey) -> None:
+        """Ask for a byte."""
+        began = self.latencies.began(device)
+        deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
+        try:
+            await self.fragments.get(device, key, offset=0, length=1, deadline=deadline)
+        except (NotFound, Corrupt):
+            self.latencies.answered(device, began, write=False)
+        except Busy:
+            self.latencies.gave_up(device)
+        except DwError:
+            self.latencies.failed(device)
+        except BaseException:
+            self.latencies.gave_up(device)
+            raise
+        else:
+            self.latencies.answered(device, began, write=False)
+
+
+@dataclass(slots=True)
+class _Request:
+    index: int
+    start: int
+    end: int
+    device: DeviceId
+    began: float
+    slow_at: float
+
+
+@dataclass(slots=True)
+class _BlockRead:
+    """One read in progress. Columns [lo, hi) span all requested ranges within their fragments."""
+
+    reader: BlockReader
+    block: StoredBlock
+    owner: Owner
+    profile: Profile
+    pieces: Sequence[Piece]
+    suspect: int
+    """The fragment to do without, or -1."""
+    _active: InFlight[_Request, Fetched]
+    _got: dict[int, tuple[int, int, memoryview]] = field(default_factory=dict)
+    _tried: set[int] = field(default_factory=set)
+    _errors: list[DwError] = field(default_factory=list)
+    _where: dict[int, DeviceId] = field(default_factory=dict)
+    _hull: tuple[int, int] = (0, 0)
+    _degraded: bool = False
+    _spare: bool = False
+    """More requests than necessary may be in flight."""
+    _judged_at: float = -math.inf
+    """When slow requests were last hedged. A request that has become slow since must end the next wait at once."""
+
+    @property
+    def used(self) -> Iterable[int]:
+        return self._got
+
+    async def run(self, deadline: float) -> list[memoryview]:
+        self._where = locations(self.reader.topology, self.block)
+        self._where.pop(self.suspect, None)
+        self._hull = (min(p.start for p in self.pieces), max(p.end for p in self.pieces))
+        latencies = self.reader.latencies
+        try:
+            self._begin(deadline)
+            views = None
+            while views is None:
+                await self._step(deadline)
+                views = self._direct() or self._rebuilt()
+            for request in self._active.requests.values():
+                latencies.overtaken(request.device, request.began)
+                self.reader.probe_if_due(request.device, FragmentKey(self.block.block, request.index))
+        except BaseException:
+            for request in self._active.requests.values():
+                latencies.gave_up(request.device)
+            raise
+        finally:
+            for answer in self._active.requests:
+                answer.cancel()
+        return views
+
+    def _begin(self, deadline: float) -> None:
+        wanted = [(p, self._where.get(p.index)) for p in self.pieces]
+        sluggish = self._sluggish()
+        direct = self.profile.kind is Kind.REED_SOLOMON
+        if direct and all(d is not None and d not in sluggish and self.reader.answers(d) for _, d in wanted):
+            for piece, _ in wanted:
+                padded = self._hull[1] - piece.end < self.profile.data  # the last fragment: take its few zeros too
+                self._ask(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
+            return
+        self._degraded = direct
+        self._widen(deadline, slow=0)
+
+    def _sluggish(self) -> set[DeviceId]:
+        """Returns the block's slow devices, and probes those that are due."""
+        reader, found = self.reader, set()
+        for index, device in self._where.items():
+            if reader.latencies.sluggish(device):
+                found.add(device)
+                reader.probe_if_due(device, FragmentKey(self.block.block, index))
+        return found
+
+    async def _step(self, deadline: float) -> None:
+        """Wait for an answer or for something to become slow, and act on it."""
+        if not self._active.requests:
+            raise self._hopeless()
+        now = self.reader.clock.monotonic()
+        if now >= deadline:
+            raise DeadlineExceeded("blocks.deadline", "the block could not be read in time")
+        asked = self._active.requests.values()
+        hedge_at = min((r.slow_at for r in asked if r.slow_at > self._judged_at), default=deadline)
+        await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
+        failed = False
+        while ended := self._active.ended():
+            failed |= not self._take(*ended)
+        if not (failed or self._spare or self._active.requests):
+            return
+        self._judged_at = now = self.reader.clock.monotonic()
+        slow = sum(request.slow_at <= now for request in self._active.requests.values())
+        self._degraded |= self.profile.kind is Kind.REED_SOLOMON and (failed or slow > 0)
+        if self._degraded or failed or slow:
+            self._spare = True
+            self._widen(deadline, slow=slow)
+
+    def _take(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
+        """Records a response, and returns whether it is usable."""
+        error = None if answer.cancelled() else answer.exception()
+        if answer.cancelled():
+            self.reader.latencies.gave_up(request.device)
+            return False
+        if error is None and _fits(answer.result(), request, self.block):
+            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
+            known = self._got.get(request.index)
+            if known is None or request.end - request.start > known[1] - known[0]:
+                self._got[request.index] = (request.start, request.end, answer.result().content)
+            return True
+        if error is not None and not isinstance(error, DwError):
+            self.reader.latencies.gave_up(request.device)
+            raise error
+        if isinstance(error, (NotFound, Corrupt)) or error is None:
+            self.reader.latencies.answered(request.device, request.began, write=False, at=at)
+            cause = "missing" if isinstance(error, NotFound) else "corrupt" if error is not None else "stale"
+            self.reader.reports.add(self.block, self.owner, request.index, cause)
+        elif isinstance(error, Busy):
+            self.reader.latencies.gave_up(request.device)
+        else:
+            self.reader.latencies.failed(request.device)
+        self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment is not of this block"))
+        return False
+
+    def _widen(self, deadline: float, *, slow: int) -> None:
+        """Requests more fragments until enough have arrived or are in flight, not counting slow ones."""
+        lo, hi = self._hull
+        full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())
+        coming = sum(r.start <= lo and r.end >= hi for r in self._active.requests.values())
+        needed = self.profile.data + slow - full - coming
+        for index in self.reader.order(self._where):
+            if needed <= 0:
+                break
+            covered = index in self._got and self._got[index][0] <= lo and self._got[index][1] >= hi
+            if not covered and (index, lo, hi) not in {
+                (r.index, r.start, r.end) for r in self._active.requests.values()
+            }:
+                if index in self._tried and index not in self._got:
+                    continue
+                self._ask(index, lo, hi, deadline)
+                needed -= 1
+
+    def _ask(self, index: int, start: int, end: int, deadline: float) -> None:
+        device = self._where[index]
+        self._tried.add(index)
+        reader = self.reader
+        began = reader.latencies.began(device)
+        key = FragmentKey(self.block.block, index)
+        self._active.begin(
+            _Request(index, start, end, device, began, began + reader.latencies.read_hedge_seconds(device)),
+            lambda: reader.fragments.get(device, key, offset=start, length=end - start, deadline=deadline),
+        )
+
+    def _direct(self) -> list[memoryview] | None:
+        """Return the wanted pieces if every one is at hand as it is."""
+        if self.profile.kind is Kind.COPIES:
+            return [content for _, _, content in self._got.values()][:1] or None
+        views = []
+        for piece in self.pieces:
+            got = self._got.get(piece.index)
+            if got is None or got[0] > piece.start or got[1] < piece.end:
+                return None
+            views.append(got[2][piece.start - got[0] : piece.end - got[0]])
+        return views
+
+    def _rebuilt(self) -> list[memoryview] | None:
+        """Return the wanted pieces if enough fragments are at hand to decode them."""
+        lo, hi = self._hull
+        full = {i: v[lo - s : hi - s] for i, (s, e, v) in self._got.items() if s <= lo and e >= hi}
+        if len(full) < self.profile.data:
+            return None
+        if self._degraded:
+            _DEGRADED.add(1)
+        columns = rebuild(self.profile, full, [p.index for p in self.pieces])
+        return [memoryview(column)[p.start - lo : p.end - lo] for p, column in zip(self.pieces, columns, strict=True)]
+
+    def _hopeless(self) -> DwError:
+        kinds = {error.code for error in self._errors}
+        lost = all(isinstance(error, (NotFound, Corrupt)) for error in self._errors) and self._errors
+        kind, views = Corrupt if lost else Unavailable, self.reader.topology.devices()
+        up = sum(device not in views or views[device].health is DeviceHealth.UP for device in self._where.values())
+        return kind(
+            "blocks.unreadable",
+            f"block {self.block.block.hex()}: {len(self._got)} of {self.profile.data} fragments can be had "
+            f"({', '.join(sorted(kinds)) or 'no device answers'})",
+            block=self.block.block.hex(),
+            known_down=up < self.profile.data,
+        )
+
+
+def _fits(got: Fetched, request: _Request, block: StoredBlock) -> bool:
+    """Returns whether a response matches the block and the fragment, and is complete."""
+    if mismatch(got.head, block) or got.head.key.index != request.index:
+        return False
+    return len(got.content) == request.end - request.start
+
+
+def _checksum(views: Sequence[memoryview]) -> int:
+    crc = 0
+    for view in views:
+        crc = crc32c(view, crc)
+    return crc

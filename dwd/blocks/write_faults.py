@@ -1,0 +1,59 @@
+"""Remembers the devices that recently refused or did not answer a write, so that the next writes skip them.
+
+If a scheme needs every device, a write that meets a full or silent one restarts with a scheme of fewer fragments.
+The fault is remembered briefly, so that not every write pays for discovering it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+from dwd.base.clock import Clock
+from dwd.base.ids import DeviceId
+
+
+class WriteFault(Enum):
+    """How a device failed a write. The value completes a sentence about the device."""
+
+    FULL = "is full"
+    SILENT = "does not answer in time"
+    FAILED = "fails requests"
+
+
+HOLDS_SECONDS: Mapping[WriteFault, float] = {WriteFault.FULL: 2.0, WriteFault.SILENT: 5.0, WriteFault.FAILED: 1.0}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Noted:
+    fault: WriteFault
+    until: float
+    changed_ms: int
+    """When the device or its node last went up or down. A later return clears the fault."""
+
+
+class WriteFaults:
+    """Keeps at most one fault per device. One event loop owns it."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._noted: dict[DeviceId, _Noted] = {}
+
+    def note(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
+        until = self._clock.monotonic() + HOLDS_SECONDS[fault]
+        self._noted[device] = _Noted(fault=fault, until=until, changed_ms=changed_ms)
+
+    def of(self, device: DeviceId, *, changed_ms: int) -> WriteFault | None:
+        """Returns the device's recent fault, or None if none still applies."""
+        noted = self._noted.get(device)
+        if noted is None:
+            return None
+        if noted.changed_ms != changed_ms or self._clock.monotonic() >= noted.until:
+            del self._noted[device]
+            return None
+        return noted.fault
+
+    def forget(self, device: DeviceId) -> None:
+        """Clears the fault after a successful write."""
+        self._noted.pop(device, None)

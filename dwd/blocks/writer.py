@@ -1,0 +1,396 @@
+"""Writes all fragments of a block in parallel, and returns once each is durable on a device that meets the policy.
+
+A destination that is down, fails, or is slower than the others is replaced by a device that has no other fragment
+of the block (`dwd.blocks.placement.core.substitutes`). The row records this as a hand-off. A write is slow after four
+times the device's p99, but only once half of the fragments are stored: if all devices are slow, more writes would not
+help.
+If there is no replacement, the write fails with NoPlacement, and the store retries it with a scheme of fewer fragments
+(`dwd.blocks.store`). A slow device without a replacement fails the write once it has taken several times as long as
+the others.
+
+`WriteRules` selects the devices, and whether the block may be under-replicated (`short`). Then fragments that only
+unreachable devices could take are omitted, and the row marks them as missing. A full device counts as reachable.
+
+Invariants: no device has two fragments of one block; every acknowledged block survives one more loss;
+fragments that a failed or hedged write may have left are recorded in `Leftovers`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import chain
+
+from dwd.base.blocks import Handoff, StoredBlock
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NoSpace
+from dwd.base.ids import BlockId, DeviceId
+from dwd.base.policy import Goal
+from dwd.blocks import latency
+from dwd.blocks.devices.fragments import Fragments, PutFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.in_flight import InFlight
+from dwd.blocks.latency import Latencies
+from dwd.blocks.leftovers import Leftovers
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.losses import domains_by_device, outlives
+from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.core.substitutes import apart, one_more_loss, substitute
+from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
+from dwd.blocks.write_faults import WriteFault, WriteFaults
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+ATTEMPTS_MAX = 4
+"""Devices tried for one fragment."""
+LOOK_SECONDS = 1.0
+"""How often a write checks that its pending devices are still up."""
+SILENT_FACTOR = 4.0
+"""A destination without a replacement may take this many times as long as the slowest of the others."""
+NO_PLACEMENT = "blocks.no_placement"
+"""The error code for a write that would not meet its policy."""
+
+_HANDOFFS = metrics.counter(
+    "dwd.blocks.handoffs",
+    "Fragments written to another device than their own",
+    "{fragment}",
+    needed_by=Audience.ON_CALL,
+)
+
+
+class NoPlacement(Busy):
+    """There are not enough separate devices for the fragments. `refusers` lists those that refused, and why."""
+
+    def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
+        super().__init__(NO_PLACEMENT, f"no place for every fragment of a block of {scheme}")
+        self.refusers = refusers
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WriteRules:
+    """The constraints on a write. `willing` selects the devices. With `short`, fragments for unreachable devices may be
+    omitted. The block must survive the loss of one more domain of the kind `goal`.
+    """
+
+    willing: Callable[[DeviceId], bool]
+    short: bool = False
+    goal: Goal = Goal.NONE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Encoded:
+    """A block that is encoded into fragments and ready to send."""
+
+    block: BlockId
+    profile: Profile
+    length: int
+    crc32c: int
+    heads: Sequence[bytes]
+    contents: Sequence[Buffer]
+
+
+@dataclass(slots=True)
+class _Sent:
+    index: int
+    device: DeviceId
+    began: float
+    slow_at: float
+
+
+class BlockWriter:
+    def __init__(
+        self,
+        *,
+        topology: Topology,
+        fragments: Fragments,
+        latencies: Latencies,
+        leftovers: Leftovers,
+        tasks: Tasks,
+        clock: Clock,
+    ) -> None:
+        self.topology, self.fragments, self.latencies = topology, fragments, latencies
+        self.leftovers, self.tasks, self.clock = leftovers, tasks, clock
+        self.faults = WriteFaults(clock)
+
+    async def write(self, encoded: Encoded, layout: Layout, deadline: float, terms: WriteRules) -> StoredBlock:
+        """Raises NoPlacement, Busy (a device has too much to do), DeadlineExceeded."""
+        return await _BlockWrite(self, encoded, layout, terms, InFlight(self.tasks, self.clock)).run(deadline)
+
+    def usable(self, device: DeviceId) -> bool:
+        """Returns whether the device is a first choice for writes."""
+        view = self.topology.devices().get(device)
+        if view is None or not self.takes(device) or self.faults.of(device, changed_ms=view.changed_ms) is not None:
+            return False
+        return self.latencies.usable(device, came_back_ms=view.changed_ms)
+
+    def takes(self, device: DeviceId) -> bool:
+        """Returns whether the device may be tried at all, even if it failed recently."""
+        view = self.topology.devices().get(device)
+        return view is not None and view.health is DeviceHealth.UP and view.writable
+
+    def why_not(self, device: DeviceId) -> str:
+        """Returns why the device accepts no fragment, as the end of a sentence. It is empty if it accepts them."""
+        view = self.topology.devices().get(device)
+        if view is None or view.health is not DeviceHealth.UP:
+            return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is given up"
+        if not view.writable:
+            return "takes nothing new (it drains or is read-only)"
+        fault = self.faults.of(device, changed_ms=view.changed_ms)
+        if fault is not None:
+            return fault.value
+        return "" if self.latencies.usable(device, came_back_ms=view.changed_ms) else WriteFault.FAILED.value
+
+    def out_of_reach(self, device: DeviceId) -> bool:
+        """Returns whether the device is down or failing, rather than just full or leaving."""
+        view = self.topology.devices().get(device)
+        if view is None or view.health is not DeviceHealth.UP:
+            return True
+        fault = self.faults.of(device, changed_ms=view.changed_ms)
+        if not view.writable or fault is WriteFault.FULL:
+            return False
+        return fault is not None or not self.latencies.usable(device, came_back_ms=view.changed_ms)
+
+    def note_fault(self, device: DeviceId, fault: WriteFault) -> None:
+        view = self.topology.devices().get(device)
+        if view is not None:
+            self.faults.note(device, fault, changed_ms=view.changed_ms)
+
+
+@dataclass(slots=True)
+class _BlockWrite:
+    writer: BlockWriter
+    encoded: Encoded
+    layout: Layout
+    terms: WriteRules
+    _active: InFlight[_Sent, None]
+    _intended: tuple[DeviceId, ...] = ()
+    _places: list[DeviceId | None] = field(default_factory=list)
+    """None: the fragment is left out."""
+    _landed: set[int] = field(default_factory=set)
+    _tried: dict[int, list[DeviceId]] = field(default_factory=dict)
+    _refusers: dict[DeviceId, WriteFault] = field(default_factory=dict)
+    _slow: set[DeviceId] = field(default_factory=set)
+    _slowest: float = 0.0
+    """Seconds the slowest fragment took that landed."""
+
+    async def run(self, deadline: float) -> StoredBlock:
+        self._intended = self.layout.places(self.encoded.block, self.encoded.profile.fragments)
+        try:
+            self._choose()
+            for index, device in enumerate(self._places):
+                if device is not None:
+                    self._send(index, device, deadline)
+            while not self._is_done():
+                await self._step(deadline)
+        except BaseException:
+            self._abandon(keep_intended=False)
+            raise
+        self._abandon(keep_intended=True)
+        return self._row()
+
+    def _is_done(self) -> bool:
+        return all(device is None or index in self._landed for index, device in enumerate(self._places))
+
+    def _choose(self) -> None:
+        """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
+        willing = self.terms.willing
+        self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]
+        if None not in self._places and self._keeps_goal(self._places):
+            return
+        for index, device in enumerate(self._places):
+            if device is None:
+                self._places[index] = self._find(index)
+        self._require_tolerance()
+
+    async def _step(self, deadline: float) -> None:
+        now = self.writer.clock.monotonic()
+        if now >= deadline:
+            raise DeadlineExceeded("blocks.deadline", "the block could not be stored in time")
+        hedging = 2 * len(self._landed) >= len(self._places)
+        slow_at = min((s.slow_at for s in self._active.requests.values()), default=deadline)
+        on_time = now < slow_at and not self._slow
+        until = min(deadline, slow_at if hedging or on_time else deadline, now + LOOK_SECONDS)
+        await self._active.wait(max(0.0, until - now), for_all=on_time)
+        while ended := self._active.ended():
+            self._take(*ended, deadline)
+            hedging = False  # more answers may be right behind this one
+        if self._active.requests:
+            self._give_up_those_down(deadline)
+        if hedging:
+            self._hedge(deadline)
+
+    def _give_up_those_down(self, deadline: float) -> None:
+        """Devices that went down meanwhile are not waited for, however many they are."""
+        views = self.writer.topology.devices()
+        for answer, sent in list(self._active.requests.items()):
+            view = views.get(sent.device)
+            if sent.index not in self._landed and (view is None or view.health is not DeviceHealth.UP):
+                self._active.drop(answer)
+                self.writer.latencies.gave_up(sent.device)
+                self._refusers[sent.device] = WriteFault.SILENT
+                if not any(s.index == sent.index for s in self._active.requests.values()):
+                    self._replace(sent.index, deadline)
+
+    def _take(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
+        latencies = self.writer.latencies
+        if answer.cancelled():
+            latencies.gave_up(sent.device)
+            return
+        error = answer.exception()
+        if error is None:
+            latencies.answered(sent.device, sent.began, write=True, at=at)
+            self._slowest = max(self._slowest, at - sent.began)
+            self._land(sent)
+            return
+        if not isinstance(error, DwError) or isinstance(error, (NoSpace, Busy, Conflict)):
+            latencies.gave_up(sent.device)
+        else:
+            latencies.failed(sent.device)
+        if not isinstance(error, DwError):
+            raise error
+        self._refuse(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
+        if sent.index not in self._landed and not any(s.index == sent.index for s in self._active.requests.values()):
+            self._replace(sent.index, deadline, error)
+
+    def _refuse(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
+        """Excludes the device for this block. Later writes avoid it only if the device caused the error."""
+        self._refusers[device] = fault
+        if not isinstance(error, (Busy, Conflict)):
+            self.writer.note_fault(device, fault)
+
+    def _replace(self, index: int, deadline: float, error: DwError | None = None) -> None:
+        """Sends the fragment to another device. Raises NoPlacement, or the original error if that is just Busy."""
+        found = self._find(index) if len(self._tried.get(index, ())) < ATTEMPTS_MAX else None
+        if found is None and isinstance(error, Busy):
+            raise error
+        self._places[index] = found
+        self._require_tolerance()
+        if found is not None:
+            self._send(index, found, deadline)
+
+    def _land(self, sent: _Sent) -> None:
+        if sent.index in self._landed:
+            return
+        self._landed.add(sent.index)
+        self._places[sent.index] = sent.device
+        for answer, other in list(self._active.requests.items()):
+            if other.index == sent.index:
+                answer.cancel()
+
+    def _hedge(self, deadline: float) -> None:
+        """Sends slow fragments to a second device. Those without one get a limited time to finish."""
+        now = self.writer.clock.monotonic()
+        slow = [sent for sent in self._active.requests.values() if sent.slow_at <= now]
+        self._slow.update(sent.device for sent in slow)
+        for sent in slow:
+            other = self._find(sent.index, avoid=self._slow)
+            if other is not None and len(self._tried[sent.index]) < ATTEMPTS_MAX:
+                places = [other if i == sent.index else d for i, d in enumerate(self._places)]
+                if self._tolerant(places, self._second(sent.index)):
+                    sent.slow_at = deadline
+                    self._send(sent.index, other, deadline)
+                    continue
+            silent_at = sent.began + max(latency.WRITE_SLOW_SECONDS_MAX, SILENT_FACTOR * self._slowest)
+            if now < silent_at:
+                sent.slow_at = silent_at
+            elif sum(s.index == sent.index for s in self._active.requests.values()) > 1:
+                sent.slow_at = deadline
+            else:
+                self._refuse(sent.device, WriteFault.SILENT)
+                self._replace(sent.index, deadline)
+
+    def _send(self, index: int, device: DeviceId, deadline: float) -> None:
+        writer, encoded = self.writer, self.encoded
+        self._tried.setdefault(index, []).append(device)
+        began = writer.latencies.began(device)
+        fragment = PutFragment(
+            device=device,
+            key=FragmentKey(encoded.block, index),
+            layout_epoch=self.layout.epoch,
+            head=encoded.heads[index],
+            content=encoded.contents[index],
+        )
+        sent = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
+        self._active.begin(sent, lambda: writer.fragments.put(fragment, deadline=deadline))
+
+    def _find(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:
+        devices = self.writer.topology.devices()
+        order = self.layout.device_list(self.layout.partition_of(self.encoded.block))
+        return substitute(
+            index,
+            [*self._places, *self._second(index)],
+            dict.fromkeys(chain(order, sorted(devices))),
+            {device: view.node for device, view in devices.items()},
+            self.terms.willing,
+            avoid=frozenset(chain(self._refusers, avoid, self._tried.get(index, ()))),
+            domains=goal_domains(self.writer.topology, self.terms.goal),
+        )
+
+    def _second(self, besides: int) -> list[DeviceId]:
+        """Returns the devices of hedged writes in flight. Either write may win, so both devices count as taken."""
+        under_way = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._landed]
+        return [s.device for s in under_way if s.device != self._places[s.index]]
+
+    def _require_tolerance(self) -> None:
+        """Raises NoPlacement."""
+        missing = self._places.count(None)
+        if missing and not (self.terms.short and missing <= self._out_of_reach()):
+            raise self._no_placement()
+        if not self._tolerant(self._places, self._second(-1)):
+            raise self._no_placement()
+
+    def _out_of_reach(self) -> int:
+        writer, refusers = self.writer, self._refusers
+        return sum(
+            refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.out_of_reach(d.device)
+            for d in self.layout.devices
+        )
+
+    def _tolerant(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
+        nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
+        every = [*places, *second]
+        return one_more_loss(every, self._intended, nodes, self.encoded.profile.parity) and self._keeps_goal(every)
+
+    def _keeps_goal(self, places: Sequence[DeviceId | None]) -> bool:
+        if self.terms.goal is Goal.NONE:
+            return True
+        views = self.writer.topology.devices()
+        domains = domains_by_device(
+            (views[device] for device in places if device is not None and device in views), self.terms.goal
+        )
+        return outlives(places, domains, self.encoded.profile.parity)
+
+    def _no_placement(self) -> NoPlacement:
+        return NoPlacement(self.encoded.profile.scheme, self._refusers)
+
+    def _abandon(self, *, keep_intended: bool) -> None:
+        """Cancels the requests in flight, and records the unreferenced fragments that they may leave."""
+        for answer, sent in self._active.requests.items():
+            answer.cancel()
+            self.writer.latencies.gave_up(sent.device)
+        for index, devices in self._tried.items():
+            for device in devices:
+                used = index in self._landed and keep_intended and device == self._places[index]
+                if not used and not (keep_intended and device == self._intended[index]):
+                    self.writer.leftovers.add(device, FragmentKey(self.encoded.block, index))
+
+    def _row(self) -> StoredBlock:
+        handoffs = tuple(
+            Handoff(index=index, device=device)
+            for index, device in enumerate(self._places)
+            if device is not None and device != self._intended[index]
+        )
+        if handoffs:
+            _HANDOFFS.add(len(handoffs))
+        return StoredBlock(
+            block=self.encoded.block,
+            profile=self.encoded.profile.scheme,
+            length=self.encoded.length,
+            crc32c=self.encoded.crc32c,
+            layout_epoch=self.layout.epoch,
+            handoffs=handoffs,
+            missing=tuple(index for index, device in enumerate(self._places) if device is None),
+        )

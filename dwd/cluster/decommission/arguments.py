@@ -1,0 +1,77 @@
+"""The arguments of node jobs, and the details that their steps use."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+
+from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
+from dwd.base.ids import NodeId, hex_id, job_name, parse_hex_id
+from dwd.cluster.decommission.core.departure import Departure
+from dwd.meta.core.control.job_rows import arguments_of
+from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.view import ControlView
+
+NODE, SUCCESSOR = "node", "successor"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    """Of a plan; ids in hex. `dead`: what the node holds is given up and rebuilt."""
+
+    node: str
+    name: str
+    successor: str = ""
+    dead: bool = False
+    forced: bool = False
+
+    @property
+    def node_id(self) -> NodeId:
+        return NodeId(parse_hex_id(self.node))
+
+    @property
+    def successor_id(self) -> NodeId | None:
+        return NodeId(parse_hex_id(self.successor)) if self.successor else None
+
+
+def details_of(plan: JobPlan) -> Details:
+    return Details(**json.loads(plan.details))
+
+
+def encode_details(details: Details) -> bytes:
+    return json.dumps(asdict(details), sort_keys=True, separators=(",", ":")).encode()
+
+
+def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, name: str = NODE) -> NodeRow:
+    """The node that the argument `name` is about. Raises InvalidArgument, NotFound, and Conflict while another job is
+    about the same node; asked for once more, the same one is no other.
+    """
+    wanted = arguments.get(name, "")
+    if not wanted:
+        raise InvalidArgument("node.not_named", f"say which node: argument {name!r}")
+    node = node_named(view.topology(), wanted)
+    for job in view.live_jobs():
+        if not job.kind.startswith("node.") or (job.kind, job.arguments) == (kind, arguments_of(arguments)):
+            continue
+        named = {argument.value for argument in job.arguments}
+        if {node.name, hex_id(node.node)} & named:
+            raise Conflict(
+                "node.job_under_way",
+                f"{job.kind} of {node.name} is under way: job {job_name(job.job)}",
+                hint=f"`dwctl job watch {job_name(job.job)}`, or cancel it first",
+            )
+    return node
+
+
+def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:
+    """Returns the plan's warnings. Raises SafetyRefused."""
+    if departure.blockers:
+        raise SafetyRefused("node.cannot_leave", "; ".join(departure.blockers))
+    against = (*departure.refusals, *departure.shortages)
+    if against and not force:
+        raise SafetyRefused("node.unsafe", "; ".join(against), hint="add nodes or devices first, or override: --force")
+    short = ("forced: devices have too little room for what would come to them",) if departure.shortages else ()
+    return (*departure.warnings, *(f"forced: {text}" for text in departure.refusals), *short)

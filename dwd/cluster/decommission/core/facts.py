@@ -1,0 +1,80 @@
+"""What a plan about nodes is made from: the cluster as it was seen at one moment."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId
+from dwd.base.policy import Policy
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.movement import Load
+from dwd.blocks.placement.topology import DeviceView
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
+from dwd.raft.core.types import Configuration
+
+
+def group_name(group: GroupId) -> str:
+    return "control" if group == CONTROL_GROUP else f"group {group}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupFacts:
+    """`working`: members whose replica answers and is sound, as leader and nodes see it. `leader`: 0 for none."""
+
+    group: GroupId
+    leader: NodeId
+    configuration: Configuration
+    working: frozenset[NodeId]
+    pinned: bool = False
+
+    @property
+    def name(self) -> str:
+        return group_name(self.group)
+
+    @property
+    def voters(self) -> frozenset[NodeId]:
+        return frozenset(member.node for member in self.configuration.voters())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Space:
+    """Of a device, in bytes. `free` is what may still be written: the reserve is taken off."""
+
+    free: int
+    total: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Facts:
+    """`spaces` lacks devices whose nodes did not answer; `held_*`: what rows place on the devices of the node in
+    question.
+    """
+
+    topology: Topology
+    devices: tuple[DeviceView, ...]
+    layout: Layout | None
+    groups: tuple[GroupFacts, ...]
+    spaces: Mapping[DeviceId, Space]
+    loads: tuple[Load, ...]
+    held_blocks: int
+    held_bytes: int
+    goals: Mapping[Policy, str] = field(default_factory=dict)
+    """The policies that have a survival goal, each with one of its buckets."""
+
+    def name_of(self, node: NodeId) -> str:
+        return node_name(self.topology, node)
+
+    def devices_of(self, node: NodeId) -> tuple[DeviceView, ...]:
+        return tuple(view for view in self.devices if view.node == node)
+
+    def failed_over(self) -> frozenset[NodeId]:
+        """Returns the nodes that are up, but may be switched off at any moment."""
+        return self.up(absences(self.topology, AbsenceKind.FAILOVER))
+
+    def up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
+        """Those of them that are."""
+        return frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP).intersection(nodes)

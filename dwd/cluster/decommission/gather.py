@@ -1,0 +1,110 @@
+"""The facts that a plan about a node is made from."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import DeviceId, NodeId
+from dwd.base.policy import Goal, Policy
+from dwd.blocks.healing.drain_progress import Remaining, remaining_on
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.movement import Load
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.stored import stored_by_profile
+from dwd.blocks.placement.topology import Topology
+from dwd.cluster.decommission.core.departure import Departure, plan_departure
+from dwd.cluster.decommission.core.facts import Facts, GroupFacts
+from dwd.cluster.decommission.ports import Fleet
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.view import ControlView
+
+T = TypeVar("T")
+
+ASK_SECONDS = 20.0
+ELECTION_SECONDS = 3.0
+ELECTION_POLL_SECONDS = 0.25
+
+
+class Survey:
+    """Looks, and changes nothing."""
+
+    def __init__(self, *, meta: MetaClient, topology: Topology, fleet: Fleet, clock: Clock) -> None:
+        self.meta = meta
+        self.topology = topology
+        self.fleet = fleet
+        self.clock = clock
+
+    async def departure(self, node: NodeRow, *, dead: bool, successor: NodeRow | None = None) -> Departure:
+        """What the node's leaving would mean now. Raises Unavailable, DeadlineExceeded."""
+        facts = await self.facts(node.node)
+        return await self.aside(partial(plan_departure, facts, node, dead=dead, successor=successor))
+
+    async def aside(self, work: Callable[[], T]) -> T:
+        """Long computations, off the event loop."""
+        return await asyncio.to_thread(work)
+
+    async def settled_groups(self) -> tuple[GroupFacts, ...]:
+        """Returns the groups, after waiting for elections under way. A group has no leader for a moment whenever it
+        gets another, which a drain itself brings about, and that is no reason to refuse anything.
+        """
+        deadline = self.clock.monotonic() + ELECTION_SECONDS
+        while True:
+            groups = await self.fleet.groups()
+            if all(group.leader for group in groups) or self.clock.monotonic() >= deadline:
+                return groups
+            await asyncio.sleep(ELECTION_POLL_SECONDS)
+
+    async def facts(self, node: NodeId) -> Facts:
+        held = await self.remaining(node)
+        groups, spaces = await asyncio.gather(self.settled_groups(), self.fleet.spaces())
+        layout = self.layout()
+        return Facts(
+            topology=self.meta.view.topology(),
+            devices=tuple(self.topology.devices().values()),
+            layout=layout,
+            groups=groups,
+            spaces=spaces,
+            loads=await self._loads(layout) if layout is not None else (),
+            held_blocks=held.blocks,
+            held_bytes=held.bytes,
+            goals={policy: bucket for policy, bucket in self.policies().items() if policy.goal is not Goal.NONE},
+        )
+
+    def policies(self) -> dict[Policy, str]:
+        return policies_in_use(self.meta.view)
+
+    def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
+        """All that the node has or had, given up or not."""
+        return tuple(row.device for row in self.meta.view.topology().devices if row.node == node)
+
+    async def remaining(self, node: NodeId) -> Remaining:
+        """What rows still place on the node's devices."""
+        devices = self.devices(node)
+        if not devices:
+            return Remaining()
+        return await remaining_on(self.meta, self.topology, devices, deadline=self.clock.monotonic() + ASK_SECONDS)
+
+    def layout(self) -> Layout | None:
+        """The newest; None before the first."""
+        try:
+            return self.topology.layout()
+        except Unavailable:
+            return None
+
+    async def _loads(self, layout: Layout) -> tuple[Load, ...]:
+        """Where nothing is stored nothing is lost."""
+        deadline = self.clock.monotonic() + ASK_SECONDS
+        stored = await stored_by_profile(self.meta, layout, deadline=deadline)
+        return tuple(Load(profile=profile, data_bytes=size) for profile, size in stored.items() if size)
+
+
+def policies_in_use(view: ControlView) -> dict[Policy, str]:
+    """Returns each policy that buckets have, with the first bucket that has it."""
+    topology = view.topology()
+    return {policy_of(row, topology): row.name for row in reversed(view.buckets())}

@@ -1,0 +1,208 @@
+"""The steps in which a node job waits for votes and data to move, and reports progress and obstacles.
+
+Each group's leader moves its members (`meta.membership`), and shard leaders move the data. The control group's leader
+changes the layout (`blocks.layout`). If operators manage layouts, the job changes the layout itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, NodeId
+from dwd.base.units import first_few
+from dwd.blocks.placement.core.layout import Layout, encode_layout
+from dwd.blocks.placement.core.profiles import COPIES_MAX
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
+from dwd.blocks.placement.topology import DeviceHealth
+from dwd.cluster.decommission.arguments import Details, check_departure
+from dwd.cluster.decommission.core.departure import layout_without
+from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.decommission.gather import Survey
+from dwd.meta.core.control.commands import ApplyLayout, SetNodeStanding
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.raft.core.types import MemberRole
+
+POLL_SECONDS = 1.0
+POLL_SHARE = 5.0
+"""After a slow poll, the next one waits this many times its duration."""
+STALL_SECONDS = 10.0
+"""After this long without progress, the job reports the obstacle."""
+ABANDON_SECONDS = 120.0
+"""A forced job gives up on blocks that could not be rebuilt for this long."""
+READ_SECONDS = 10.0
+GROUPS_NAMED_MAX = 4
+
+
+class Mover:
+    """Runs the steps. Each is safe to repeat, also on another node."""
+
+    def __init__(self, survey: Survey) -> None:
+        self._survey = survey
+        self._clock = survey.clock
+
+    async def row(self, node: NodeId) -> NodeRow | None:
+        """Reads the node's current row, because the local copy may not show what an earlier runner did."""
+        deadline = self._clock.monotonic() + READ_SECONDS
+        return (await self._survey.meta.read(GetTopology(), deadline=deadline)).node(node)
+
+    async def is_standing(self, node: NodeId, *standings: NodeStanding) -> bool:
+        row = await self.row(node)
+        return row is not None and row.standing in standings
+
+    async def stand(self, job: RunningJob, node: NodeId, standing: NodeStanding) -> None:
+        await job.control(SetNodeStanding(node=node, standing=standing))
+
+    async def leave(self, job: RunningJob, details: Details) -> None:
+        """Marks the node, then repeats the safety check on a state that includes the mark. So if two nodes start to
+        leave at once, the later one sees both. Raises SafetyRefused after making the node active again.
+        """
+        node = details.node_id
+        row = await self.row(node)
+        if row is None:
+            raise Conflict("node.gone", f"{details.name} was removed meanwhile")
+        if row.standing is NodeStanding.ACTIVE:
+            await self.stand(job, node, NodeStanding.DRAINING)
+        while self._looks_active(node):
+            await job.report(blocker="this node's copy of control is behind")
+            await job.wait(POLL_SECONDS)
+        successor = None if details.successor_id is None else await self.row(details.successor_id)
+        departure = await self._survey.departure(row, dead=details.dead, successor=successor)
+        try:
+            _ = check_departure(departure, force=details.forced)
+        except SafetyRefused:
+            await self.stand(job, node, NodeStanding.ACTIVE)
+            raise
+
+    def _looks_active(self, node: NodeId) -> bool:
+        row = self._survey.meta.view.topology().node(node)
+        return row is None or row.standing is NodeStanding.ACTIVE
+
+    async def move_votes(self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False) -> None:
+        """Waits until no group has a member on the node. The copy of the control group that every node has may stay,
+        unless `everything` is set.
+        """
+        while True:
+            groups = await self._survey.fleet.groups()
+            left = [group for group in groups if _stays(group, node, everything=everything)]
+            if not left:
+                return
+            await job.report(blocker=self._votes_blocker(left, node, name))
+            await job.wait(POLL_SECONDS)
+
+    def _votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
+        leaderless = [group.name for group in left if not group.leader]
+        if leaderless:
+            return f"without a leader: {first_few(leaderless, GROUPS_NAMED_MAX)}"
+        told = f"{name} is still a member of {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
+        down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
+        return f"{told}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else told
+
+    async def place_without(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
+        """Ensures a layout without the node's devices. The worker normally creates it. The job does if operators manage
+        layouts, or if a successor takes over the node's slots.
+        """
+        topology = self._survey.meta.view.topology()
+        present = self._survey.layout()
+        if present is None or all(device.node != node for device in present.devices):
+            return
+        if successor is None and AUTOMATIC_LAYOUT.of(topology):
+            return
+        facts = await self._survey.facts(node)
+        row = topology.node(successor) if successor is not None else None
+        wanted = await self._survey.aside(partial(layout_without, facts, node, row))
+        if wanted is None:
+            raise Unavailable("node.no_device", "no other device takes data", hint="add a node or a device")
+        await self._apply(job, wanted)
+
+    async def _apply(self, job: RunningJob, wanted: Layout) -> None:
+        try:
+            await job.control(ApplyLayout(epoch=wanted.epoch, layout=encode_layout(wanted)))
+        except Conflict as error:
+            if error.code != "meta.layout_epoch":
+                raise
+            # It may name the node: this step is tried again, and looks.
+            raise Unavailable("node.layout_changed", "another layout was applied meanwhile") from error
+
+    async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
+        """Waits until no row places data on the node's devices. With `forced`, waits only until progress stops, and
+        returns the number of blocks left.
+        """
+        least, moved_at = None, self._clock.monotonic()
+        while True:
+            before = self._clock.monotonic()
+            left = await self._survey.remaining(node)
+            now = self._clock.monotonic()
+            total = max(total, left.bytes)
+            if least is None or left.bytes < least:
+                least, moved_at = left.bytes, now
+            if not left.blocks and not self._placed(node):
+                await job.report(done=total, total=total, flush=True)
+                return 0
+            if forced and now - moved_at >= ABANDON_SECONDS:
+                return left.blocks
+            stalled = now - moved_at >= STALL_SECONDS
+            blocker = await self._data_blocker(node, name) if stalled or not left.blocks else ""
+            await job.report(done=total - left.bytes, total=total, blocker=blocker)
+            await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
+
+    def _placed(self, node: NodeId) -> bool:
+        """Whether the newest layout still names devices of the node: then new blocks would still go there."""
+        layout = self._survey.layout()
+        return layout is not None and any(device.node == node for device in layout.devices)
+
+    async def _data_blocker(self, node: NodeId, name: str) -> str:
+        topology = self._survey.meta.view.topology()
+        if self._placed(node):
+            return f"the layout still names devices of {name}"
+        row = topology.node(node)
+        if row is not None and row.liveness is Liveness.DOWN and not self._given_up(node):
+            return f"node {name} is down"
+        away = [row.name for row in topology.nodes if _is_away(row, node)]
+        if away:
+            return f"node {away[0]} is down" if len(away) == 1 else f"nodes are down: {first_few(away)}"
+        spaces = await self._survey.fleet.spaces()
+        takers = [view.device for view in self._survey.topology.devices().values() if view.placed]
+        if takers and all(device in spaces and spaces[device].free == 0 for device in takers):
+            return "no device has room"
+        return repair_blocker(len(takers))
+
+    def _given_up(self, node: NodeId) -> bool:
+        views = self._survey.topology.devices().values()
+        return all(view.health is DeviceHealth.LOST for view in views if view.node == node)
+
+    def living_devices(self, node: NodeId) -> tuple[DeviceId, ...]:
+        """Returns the node's devices that have not been given up."""
+        views = self._survey.topology.devices()
+        return tuple(
+            device
+            for device in self._survey.devices(node)
+            if device in views and views[device].health is not DeviceHealth.LOST
+        )
+
+
+def repair_blocker(takers: int) -> str:
+    """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
+    told = "the repair of blocks: `dwctl heal status`"
+    if takers >= COPIES_MAX:
+        return told
+    return (
+        f"{told}; those in more than {takers} copies need another device, or fewer copies: `dwctl bucket set-profile`"
+    )
+
+
+def _stays(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
+    """Whether the node is still a member, or nobody can tell. Also while a change of members is under way."""
+    if not group.leader:  # a cluster can live on after all replicas of its audit trail were lost
+        return group.group != AUDIT_GROUP or bool(group.configuration.members)
+    member = group.configuration.on_node(node)
+    if member is None:
+        return False
+    return everything or group.group != CONTROL_GROUP or member.role is not MemberRole.LEARNER
+
+
+def _is_away(row: NodeRow, node: NodeId) -> bool:
+    return row.node != node and row.liveness is Liveness.DOWN

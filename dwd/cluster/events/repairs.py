@@ -1,0 +1,92 @@
+"""Tells repairs in bulk: one event when a run of them has begun, and one when it is over.
+
+A run is over once nothing was repaired and nothing waited for QUIET_SECONDS. Runs of fewer than BULK_BLOCKS are left to
+the ledger (`dwctl heal list`), which knows every single block.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from dwd.base import subjects
+from dwd.base.ids import GroupId, NodeId
+from dwd.base.units import format_duration
+from dwd.blocks.healing.core.needs import Cause as Need
+from dwd.meta.core.control.events.commands import Cause, RecordEvent
+from dwd.meta.core.control.queries import Topology
+
+BULK_BLOCKS = 16
+QUIET_SECONDS = 10.0
+GROUPS_MAX = 1_000
+RECENT_MS = 3_600_000
+_RETURN = Cause(kinds=("node.up", "device.recovered", "device.added"), within_ms=RECENT_MS)
+_NEEDS = {
+    Need.MISSING: ("rebuild fragments that are missing", (_RETURN,)),
+    Need.DEAD: ("rebuild what dead devices held", (Cause(kinds=("device.lost", "device.failed", "node.down")),)),
+    Need.LOAN: ("bring fragments back to their devices", (_RETURN,)),
+    Need.WEAKER: ("strengthen blocks that were stored with too few devices", (_RETURN,)),
+    Need.MOVE: ("move blocks to their new devices", (Cause(kinds=("layout.applied",)),)),
+}
+"""For each need, what a node does about it and what brings it about."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Run:
+    began: float
+    last: float
+    """When a block was last repaired."""
+    needs: Counter[Need] = field(default_factory=Counter)
+    groups: set[GroupId] = field(default_factory=set)
+    kind: str = ""
+    """Is "repair" or "rebalance" once its beginning was told."""
+
+
+class Repairs:
+    """A `Source`. It empties `untold`, the blocks that were healed. `waiting` counts those that are still queued."""
+
+    def __init__(
+        self, *, node: NodeId, untold: Counter[tuple[Need, GroupId]], waiting: Callable[[], int], boot: int
+    ) -> None:
+        self._node, self._untold, self._waiting, self._boot = node, untold, waiting, boot
+        self._run: _Run | None = None
+        self._told = 0
+
+    def look(self, now: float) -> None:
+        for (need, group), blocks in (+self._untold).items():
+            self._run = self._run or _Run(began=now, last=now)
+            self._run.last = now
+            self._run.needs[need] += blocks
+            self._run.groups.add(group)
+        self._untold.clear()
+
+    def take(self, now: float, topology: Topology) -> RecordEvent | None:
+        run, row = self._run, topology.node(self._node)
+        if run is None or row is None:
+            return None
+        node, blocks = subjects.node(row.name), run.needs.total()
+        if not run.kind and blocks >= BULK_BLOCKS:
+            need = run.needs.most_common(1)[0][0]
+            run.kind = "rebalance" if need is Need.MOVE else "repair"
+            words, causes = _NEEDS[need]
+            return self._event(run, "began", f"{row.name} began to {words}", node, causes)
+        if now - run.last < QUIET_SECONDS or self._waiting():
+            return None
+        self._run = None
+        if not run.kind:
+            return None
+        moved = run.needs[Need.MOVE]
+        done = " and ".join(f"{verb} {n:,}" for verb, n in (("repaired", blocks - moved), ("moved", moved)) if n)
+        text = f"{row.name} {done} blocks in about {format_duration(max(1.0, run.last - run.began))}"
+        return self._event(run, "ended", text, node, (Cause(about=node, kinds=(f"{run.kind}.began",)),))
+
+    def _event(self, run: _Run, what: str, text: str, node: str, causes: tuple[Cause, ...]) -> RecordEvent:
+        self._told += 1
+        return RecordEvent(
+            kind=f"{run.kind}.{what}",
+            text=text,
+            about=(node, *map(subjects.group, sorted(run.groups)[:GROUPS_MAX])),
+            causes=causes,
+            key=f"repair/{self._node}/{self._boot}/{self._told}",
+        )

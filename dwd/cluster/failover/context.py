@@ -1,0 +1,45 @@
+"""The dependencies and steps that the failover jobs inside a region share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.cluster.failover.history import READ_SECONDS, History
+from dwd.cluster.failover.leader_handover import LeaderHandover
+from dwd.cluster.failover.ports import Traffic
+from dwd.cluster.survival.assessor import Assessor
+from dwd.meta.core.absences import Absence, AbsenceKind, absences, check_reason
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.jobs.kinds import RunningJob
+
+CHECK = "check again"
+"""The first step of every kind: between the plan and the lease anything may have happened."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LocalContext:
+    assessor: Assessor
+    history: History
+    handing: LeaderHandover
+    traffic: Traffic
+
+    def admit(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
+        """Makes the checks that begin every plan. Raises InvalidArgument, Conflict."""
+        if unknown := sorted(arguments.keys() - {"reason", *known}):
+            hint = f"it takes {', '.join(known)} and reason"
+            raise InvalidArgument("failover.arguments", f"{kind} takes no {unknown[0][:40]!r}", hint=hint)
+        check_reason(arguments.get("reason", ""))
+        self.assessor.require_version("a failover")
+        self.history.require_none_running(kind, arguments)
+
+    async def fresh_topology(self) -> Topology:
+        """Reads from the control group, since this node's copy may lack what an earlier runner did."""
+        survey = self.assessor.survey
+        return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
+
+    async def withdraw(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
+        """Removes the notices of that kind which `which` picks."""
+        for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
+            await job.control(absence.withdrawal())

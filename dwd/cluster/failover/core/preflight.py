@@ -1,0 +1,126 @@
+"""Proves that the rest of the cluster can carry on while some nodes are switched off.
+
+Nodes that were failed over before count as off, whether they are or not: they were told that they may be.
+
+    proof                                    when it fails
+    a node is left to serve clients          refused
+    every group keeps a quorum and a leader  refused
+    every stored block stays readable        refused
+    every bucket takes writes                refused, unless forced
+    every block lies where its layout says   refused, unless forced
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+
+from dwd.base.ids import GroupId, NodeId
+from dwd.base.policy import Goal, Policy
+from dwd.base.units import counted, first_few, format_bytes
+from dwd.blocks.placement.core.choice import shortfall, stand_ins
+from dwd.blocks.placement.core.domains import Domains, keeps
+from dwd.blocks.placement.core.profiles import Kind, Profile
+from dwd.blocks.placement.policies import choice_on, device_domains
+from dwd.cluster.decommission.core.facts import group_name
+from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.failover.core.successors import eligible_nodes, successors
+from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.lookup import node_name
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Preflight:
+    """`proofs` stay the same from one look to the next, and `estimates` change with traffic.
+
+    Force overrides `refusals`, and never `blockers`.
+    """
+
+    proofs: tuple[str, ...]
+    estimates: tuple[str, ...]
+    warnings: tuple[str, ...]
+    refusals: tuple[str, ...]
+    blockers: tuple[str, ...]
+
+
+def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Mapping[Policy, str]) -> Preflight:
+    """`policies` holds those of all buckets, each with the name of one that has it."""
+    off = {*going, *absences(picture.topology, AbsenceKind.FAILOVER)}
+    outlook = LossAnalysis(picture, without=off)
+    cost = outlook.now()
+    room = {view.device: picture.spaces[view.device].free for view in outlook.devices if view.device in picture.spaces}
+    domains = device_domains([view for view in outlook.devices if view.placed and room.get(view.device)])
+    writes = list(_writes(picture, policies, domains))
+    serving = len(LossAnalysis(picture, without=off.difference(going)).nodes)
+    return Preflight(
+        proofs=(
+            f"metadata: every group keeps its quorum, with {counted(cost.votes_spare or 0, 'vote')} to spare",
+            "data: every stored block stays readable",
+            *dict.fromkeys(f"writes: {text}" for text, possible in writes if possible),
+            f"clients: {len(outlook.nodes)} of {counted(serving, 'node')} go on serving",
+        ),
+        estimates=tuple(_estimates(cost, serving, len(outlook.nodes), sum(room.values()))),
+        warnings=("one more loss may stop the cluster until it is back",) if cost.votes_spare == 0 else (),
+        refusals=(*(text for text, possible in writes if not possible), *picture.stock.doubts()),
+        blockers=tuple(_blockers(outlook, cost, going)),
+    )
+
+
+def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> Iterator[str]:
+    picture = outlook.picture
+    if not outlook.nodes:
+        yield "no node would be left to serve clients"
+        return
+    if cost.stopped:
+        before = set(absences(picture.topology, AbsenceKind.FAILOVER)).difference(going)
+        names = first_few(sorted(node_name(picture.topology, node) for node in before))
+        yield f"{_groups(cost.stopped)} would have no quorum" + (f" (failed over already: {names})" if before else "")
+    takers = eligible_nodes(picture.topology).difference(going)
+    led = (one for one in picture.groups if one.leader in going and one.group not in cost.stopped)
+    if heirless := [one.group for one in led if not successors(one, takers)]:
+        yield f"no other voter could lead {_groups(heirless)}"
+    if changing := [one.group for one in picture.groups if one.configuration.is_joint]:
+        yield f"the voters of {_groups(changing)} are being changed just now"
+    if cost.unreadable:
+        yield f"blocks of {', '.join(cost.unreadable)} could not be read: it holds the last copies that they need"
+
+
+def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains) -> Iterator[tuple[str, bool]]:
+    """Yields how each policy would be written on the domains that have room, and whether it could be at all."""
+    if picture.layout is None:
+        return
+    for policy, bucket in sorted(policies.items(), key=lambda one: one[1]):
+        wanted = choice_on(policy, picture.layout, picture.topology).profile
+        goal = Goal.NONE if policy.allow_fallback else policy.goal
+        ways = (wanted, *stand_ins(wanted))
+        whole = next((way for way in ways if not shortfall(way, domains) and _keeps(goal, way, domains)), None)
+        if whole is not None:
+            yield (
+                f"{wanted.scheme} is written {'as it is' if whole is wanted else f'as {whole.scheme} meanwhile'}",
+                True,
+            )
+        elif (
+            ways[-1].kind is Kind.COPIES
+            and all(keeps(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
+            and domains.nodes > 1
+        ):
+            yield f"{wanted.scheme} is written in fewer copies meanwhile", True
+        else:
+            yield f"bucket {bucket} could not be written on what has room: {domains}", False
+
+
+def _keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
+    return keeps(goal, domains, data=profile.data, parity=profile.parity)
+
+
+def _estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:
+    if cost.fragments_spare is not None:
+        yield f"the worst block has {counted(cost.fragments_spare, 'fragment')} to spare"
+    if left:
+        yield f"each node that stays gets {serving / left:.2f} times its clients; they have {format_bytes(room)} free"
+
+
+def _groups(groups: Collection[GroupId]) -> str:
+    return listed([group_name(group) for group in groups])

@@ -1,0 +1,76 @@
+"""Chooses who takes over leaderships. The balancer's own planner does it, so that the balancer leaves them there."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from dwd.base.ids import NodeId
+from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.leaderships import Leading, LedGroup, Move, plan_moves
+from dwd.raft.core.types import MemberRole
+
+MOVES_MAX = 64
+"""The most moves that are planned from one snapshot of the groups."""
+
+
+def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
+    """Returns the nodes that may be given leaderships. Those that were relieved are among them, as a last resort."""
+    active = (row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP)
+    return frozenset(row.node for row in active).difference(absences(topology, AbsenceKind.FAILOVER))
+
+
+def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
+    """Returns the other voters that could lead the group now, each with its priority."""
+    return {
+        one.node: one.priority
+        for one in group.configuration.members
+        if one.role is MemberRole.VOTER
+        and one.priority > 0
+        and one.node != group.leader
+        and one.node in group.working
+        and one.node in takers
+    }
+
+
+def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
+    """Returns the successors of the highest priority. Any other would pass the group on to one of them."""
+    found = successors(group, takers)
+    return tuple(node for node, priority in found.items() if priority == max(found.values()))
+
+
+def priority_of(group: GroupFacts, node: NodeId) -> int:
+    member = group.configuration.on_node(node)
+    return 0 if member is None else member.priority
+
+
+def moves_away(groups: Sequence[GroupFacts], going: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
+    """Returns the next moves off the departing nodes, each to the successor that leads the fewest groups."""
+    takers = takers.difference(going)
+    staying = {group.group for group in groups if group.leader not in going}
+    return plan_moves(_led(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)
+
+
+def moves_back(groups: Sequence[GroupFacts], coming: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
+    """Returns the next moves that give the nodes that return their share."""
+    wanted = {
+        group.group
+        for group in groups
+        if any(
+            node in coming and priority_of(group, node) >= priority_of(group, group.leader)
+            for node in best_successors(group, takers)
+        )
+    }
+    others = {group.group for group in groups} - wanted
+    moves = plan_moves(_led(groups, takers), takers=takers, resting=others, moves_max=MOVES_MAX)
+    return tuple(move for move in moves if move.target in coming)
+
+
+def _led(groups: Sequence[GroupFacts], takers: Collection[NodeId]) -> dict[NodeId, Leading]:
+    led: dict[NodeId, list[LedGroup]] = {node: [] for node in takers}
+    for group in groups:
+        if group.leader:
+            led.setdefault(group.leader, []).append(LedGroup(group=group.group, fit=best_successors(group, takers)))
+    return {node: Leading(groups=tuple(held)) for node, held in led.items()}

@@ -1,0 +1,212 @@
+"""Kinds "failover.node" and "failover.zone": nodes are made ready to be switched off, or are taken back.
+
+    check again                 the pre-flight once more, now that it is this job's turn
+    leave the load balancers    not ready, last to stand in elections; connections end after their next answer
+    hand over what it leads     until it leads nothing
+    stop client traffic         after the drain time requests are refused; those in progress are waited for
+    verify                      the pre-flight a last time: only then may it be switched off
+
+The nodes keep their votes and their data throughout, so nothing is copied. Cancelling takes them back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Literal
+
+from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.ids import NodeId
+from dwd.base.json_form import from_json, to_json
+from dwd.base.quantities import parse_duration
+from dwd.base.units import first_few
+from dwd.cluster.failover.context import CHECK, LocalContext
+from dwd.cluster.failover.core.preflight import Preflight, preflight
+from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
+from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
+from dwd.meta.core.control.lookup import node_named, zone_named
+from dwd.meta.core.control.rows import Liveness, NodeRow
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+LEAVE, HAND_OVER, STOP = "leave the load balancers", "hand over what it leads", "stop client traffic"
+OPEN, HAND_BACK = "let clients in", "hand leaderships back"
+DRAIN_DEFAULT = "10s"
+DRAIN_SECONDS_MAX = 600
+FINISH_SECONDS = 60.0
+"""Requests in progress get this long."""
+POLL_SECONDS = 1.0
+ASKED_AT_ONCE = 16
+NAMED_MAX = 12
+FAILOVER = AbsenceKind.FAILOVER
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    subject: str
+    nodes: tuple[NodeId, ...]
+    returning: bool = False
+    drain_seconds: int = 0
+    forced: bool = False
+
+
+class DomainFailover:
+    """Arguments: node or zone; drain (a time) or return ("yes"); reason."""
+
+    def __init__(self, level: Literal["node", "zone"], parts: LocalContext) -> None:
+        self.name = f"failover.{level}"
+        self._level, self._parts = level, parts
+        self._survey = parts.assessor.survey
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        self._parts.admit(self.name, arguments, (self._level, "drain", "return"))
+        topology, wanted = self._survey.meta.view.topology(), arguments.get(self._level, "")
+        drain_seconds = parse_duration(arguments.get("drain", DRAIN_DEFAULT))
+        if not wanted or drain_seconds > DRAIN_SECONDS_MAX or arguments.get("return", "yes") != "yes":
+            raise InvalidArgument(
+                "failover.arguments",
+                f'{self.name} needs a {self._level}, drains for at most 10m, and returns on "yes"',
+                hint=f"see `dwctl failover {self._level} --help`",
+            )
+        rows = (node_named(topology, wanted),) if self._level == "node" else zone_named(topology, wanted)
+        subject = rows[0].name if self._level == "node" else f"zone {wanted}"
+        away = absences(topology, FAILOVER)
+        if "return" in arguments:
+            return self._plan_return(subject, [row for row in rows if row.node in away], force=force)
+        if len(rows) == len(topology.nodes):
+            hint = f"add nodes{' in another zone' if self._level == 'zone' else ''} first"
+            raise SafetyRefused(f"failover.last_{self._level}", f"{subject} is the last {self._level}", hint=hint)
+        going = [row for row in rows if row.node not in away]
+        if not going:
+            hint = f"`dwctl failover {self._level} {wanted} --return` takes it back"
+            raise Conflict("failover.already", f"{subject} is failed over already", hint=hint)
+        details = Details(
+            subject=subject, nodes=tuple(row.node for row in going), drain_seconds=drain_seconds, forced=force
+        )
+        found = await self._preflight(details)
+        if objection := _objection(found, details):
+            hint = "see `dwctl topology tree`" + ("" if found.blockers else "; --force overrides this")
+            raise SafetyRefused("failover.unsafe", objection, hint=hint)
+        return JobPlan(
+            steps=(CHECK, LEAVE, HAND_OVER, STOP),
+            lines=(f"{_named(going)}: no leaderships, and after {drain_seconds} s no clients", *found.proofs),
+            estimates=found.estimates,
+            warnings=(*found.warnings, *(("forced: not all of that is proven",) if found.refusals else ())),
+            details=to_json(details),
+        )
+
+    def _plan_return(self, subject: str, rows: Sequence[NodeRow], *, force: bool) -> JobPlan:
+        if not rows:
+            raise Conflict("failover.not_away", f"{subject} is not failed over", hint="see `dwctl failover history`")
+        down = _named([row for row in rows if row.liveness is Liveness.DOWN])
+        if down and not force:
+            hint = "switch it on first; with --force it counts as a node that has failed"
+            raise SafetyRefused("failover.still_down", f"still down: {down}", hint=hint)
+        return JobPlan(
+            steps=(CHECK, OPEN, HAND_BACK),
+            lines=(f"{_named(rows)}: clients and a share of the leaderships again",),
+            warnings=(f"forced: autopilot may remove what stays down: {down}",) if down else (),
+            details=to_json(Details(subject=subject, nodes=tuple(row.node for row in rows), returning=True)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        details, step = from_json(Details, job.plan.details), job.step_name
+        if step == CHECK:
+            await self._check(job, details)
+        elif step == LEAVE:
+            await self._announce(job, details, closed=False)
+        elif step == HAND_OVER:
+            await self._parts.handing.away(job, frozenset(details.nodes))
+        elif step == STOP:
+            await self._stop_traffic(job, details)
+        elif step == OPEN:
+            for kind in (AbsenceKind.RELIEF, FAILOVER):
+                await self._parts.withdraw(job, kind, lambda absence: absence.node in details.nodes)
+        else:
+            await self._parts.handing.back(job, frozenset(details.nodes))
+
+    async def verify(self, job: RunningJob) -> None:
+        details = from_json(Details, job.plan.details)
+        if details.returning:
+            job.conclude(f"{details.subject} serves again; {await self._parts.history.end(job, DONE)}")
+            return
+        await self._parts.handing.away(job, frozenset(details.nodes))
+        if objection := _objection(await self._preflight(details), details):
+            raise Unavailable("failover.unsafe", f"do not switch it off yet: {objection}")
+        if self._level == "zone":
+            await self._require_all_away(job.arguments["zone"])
+        busy = await self._busy(details)
+        cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
+        job.conclude(f"{details.subject} may be switched off; {await self._parts.history.end(job, DONE)}{cut}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """A return that was begun stays as it is: serving is the safe state."""
+        await self._parts.withdraw(job, FAILOVER, lambda absence: absence.notice.job == job.id)
+        await self._parts.history.end(job, CANCELLED)
+
+    async def _check(self, job: RunningJob, details: Details) -> None:
+        row = await self._parts.history.take_turn(job)
+        away = absences(await self._parts.fresh_topology(), FAILOVER)
+        if any((node in away) != details.returning for node in details.nodes):
+            change = f"{details.subject} was {'taken back' if details.returning else 'failed over'} by another job"
+        else:
+            change = "" if details.returning else _objection(await self._preflight(details), details)
+        if change:
+            raise Conflict(PLAN_CHANGED, f"things have changed since the plan: {change}", hint="look at it anew")
+        manner = "return" if details.returning else self._level
+        await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
+
+    async def _require_all_away(self, zone: str) -> None:
+        """The pre-flight has counted on a node that joined the zone since the plan."""
+        topology = await self._parts.fresh_topology()
+        if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
+            message = f"do not switch it off yet: {_named(new)} joined zone {zone} meanwhile"
+            raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
+
+    async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
+        notice = Notice(closed=closed, job=job.id, reason=job.arguments.get("reason", ""))
+        for node in details.nodes:
+            await job.control(announcement(FAILOVER, node, notice))
+
+    async def _stop_traffic(self, job: RunningJob, details: Details) -> None:
+        if not job.cursor:
+            await job.report(blocker=f"load balancers get {details.drain_seconds} s to notice", flush=True)
+            await job.wait(details.drain_seconds)
+            await self._announce(job, details, closed=True)
+            await job.report(cursor=b"closed")
+        until = self._survey.clock.monotonic() + FINISH_SECONDS
+        while (busy := await self._busy(details)) and self._survey.clock.monotonic() < until:
+            await job.report(blocker=f"requests in progress on {first_few(busy, NAMED_MAX)}")
+            await job.wait(POLL_SECONDS)
+
+    async def _busy(self, details: Details) -> list[str]:
+        """Returns the nodes that are up and have not said that their last client is gone."""
+        going = frozenset(details.nodes)
+        rows = (row for row in self._survey.meta.view.topology().nodes if row.node in going)
+        left, busy = iter([row for row in rows if row.liveness is Liveness.UP]), []
+
+        async def ask() -> None:
+            for row in left:
+                try:
+                    idle = await self._parts.traffic.requests_left(row.node) == 0
+                except DwError:
+                    idle = False
+                if not idle:
+                    busy.append(row.name)
+
+        await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
+        return sorted(busy)
+
+    async def _preflight(self, details: Details) -> Preflight:
+        picture = await self._parts.assessor.picture()
+        return await self._survey.aside(partial(preflight, picture, frozenset(details.nodes), self._survey.policies()))
+
+
+def _objection(found: Preflight, details: Details) -> str:
+    against = found.blockers or (() if details.forced else found.refusals)
+    return f"if {details.subject} were off, {'; '.join(against)}" if against else ""
+
+
+def _named(rows: Sequence[NodeRow]) -> str:
+    return first_few(sorted(row.name for row in rows), NAMED_MAX)

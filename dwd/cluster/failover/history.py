@@ -1,0 +1,144 @@
+"""The records of failovers inside this region, and the rule that they take turns.
+
+Invariant: of two failovers that were started at once, the one with the higher id ends before it changes anything. Ids
+are places in the log of control, so both agree on which that is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict
+from dwd.base.ids import JobId, job_name, stamp_ms
+from dwd.base.units import counted, format_duration
+from dwd.meta.core.absences import FAILOVER_JOBS
+from dwd.meta.core.control.job_queries import GetJob, ListJobs
+from dwd.meta.core.control.job_rows import JobRow, arguments_of
+from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import LeaseLost, RunningJob
+from dwd.meta.jobs.ports import JobMeta
+from dwd.meta.records import Records, numbered
+
+KEPT_MAX = 200
+TARGETS_MAX = 8
+READ_SECONDS = 10.0
+RUNNING, DONE, CANCELLED, FAILED = "running", "done", "cancelled", "failed"
+PLAN_CHANGED = "job.plan_changed"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One failover. `manner` is "leader", "node", "zone" or "return".
+
+    `targets` names the first nodes that took groups over. `longest_ms` is the longest that one of them did not serve.
+    """
+
+    job: int
+    manner: str
+    subject: str
+    by: str
+    reason: str
+    began_unix_ms: int
+    outcome: str = RUNNING
+    groups: int = 0
+    longest_ms: float = 0.0
+    targets: tuple[str, ...] = ()
+
+    def measured(self) -> str:
+        if not self.groups:
+            return "it moved no leadership"
+        longest = format_duration(self.longest_ms / 1000)
+        return f"{counted(self.groups, 'group')} handed over, interrupted for at most {longest}"
+
+
+class History:
+    """Its calls raise what proposing and asking raise."""
+
+    def __init__(self, meta: JobMeta, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._records = Records("failover.local", Entry, meta=meta, clock=clock)
+
+    def require_none_running(self, kind: str, arguments: Mapping[str, str]) -> None:
+        """Raises Conflict while another failover is under way. The same one, asked for again, is no other."""
+        for row in self._meta.view.live_jobs():
+            if row.kind.startswith(FAILOVER_JOBS) and (row.kind, row.arguments) != (kind, arguments_of(arguments)):
+                raise Conflict("failover.under_way", _under_way(row), hint=_watch(row))
+
+    async def take_turn(self, job: RunningJob) -> JobRow:
+        """Returns the job's own row, and brings this node's copy of control up to date. Raises Conflict."""
+        await self._meta.refresh_view(deadline=self._soon())
+        live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._soon())).jobs
+        for row in live:
+            if row.kind.startswith(FAILOVER_JOBS) and row.job < job.id:
+                raise Conflict(PLAN_CHANGED, _under_way(row), hint=_watch(row))
+        for row in live:
+            if row.job == job.id:
+                return row
+        raise LeaseLost(FENCED, f"job {job_name(job.id)} is over")
+
+    async def begin(self, job: RunningJob, row: JobRow, *, manner: str, subject: str) -> None:
+        entry = Entry(
+            job=job.id,
+            manner=manner,
+            subject=subject,
+            by=row.asked_by,
+            reason=job.arguments.get("reason", ""),
+            began_unix_ms=stamp_ms(row.created),
+        )
+        await self._records.put(numbered(job.id), entry, fence=job.fence)
+        await self._records.trim(KEPT_MAX, fence=job.fence)
+
+    async def add(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
+        """Adds handovers, each with the node that took over and the seconds that it took."""
+        entry = await self._entry(job)
+        if entry is not None and handed:
+            more = replace(
+                entry,
+                groups=entry.groups + len(handed),
+                longest_ms=max(entry.longest_ms, *(1000 * seconds for _, seconds in handed)),
+                targets=tuple(sorted({*entry.targets, *(name for name, _ in handed)}))[:TARGETS_MAX],
+            )
+            await self._records.put(numbered(job.id), more, fence=job.fence)
+
+    async def has_moved(self, job: RunningJob) -> bool:
+        entry = await self._entry(job)
+        return entry is not None and entry.groups > 0
+
+    async def end(self, job: RunningJob, outcome: str) -> str:
+        """Returns what was measured, in words. A job that was cancelled before it began has no record."""
+        entry = await self._entry(job)
+        if entry is None:
+            return ""
+        await self._records.put(numbered(job.id), replace(entry, outcome=outcome), fence=job.fence)
+        return entry.measured()
+
+    async def entries(self) -> list[Entry]:
+        """Returns all, the oldest first. A job that fails writes nothing more, so its row is asked."""
+        found = []
+        async for kept in self._records.each():
+            entry = kept.value
+            if entry.outcome == RUNNING:
+                row = (await self._meta.read(GetJob(job=JobId(entry.job)), deadline=self._soon())).job
+                if row is None or row.over:
+                    entry = replace(entry, outcome=row.state.name.lower() if row else FAILED)
+            found.append(entry)
+        return found
+
+    async def _entry(self, job: RunningJob) -> Entry | None:
+        kept = await self._records.find(numbered(job.id))
+        return kept.value if kept else None
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + READ_SECONDS
+
+
+def _under_way(row: JobRow) -> str:
+    told = ", ".join(f"{one.name} {one.value}" for one in row.arguments if one.name in {"group", "node", "zone"})
+    return f"{row.asked_by} has started {row.kind} ({told}) first: job {job_name(row.job)}"
+
+
+def _watch(row: JobRow) -> str:
+    return f"`dwctl job watch {job_name(row.job)}` follows it; then look at the plan anew"

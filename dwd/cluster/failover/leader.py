@@ -1,0 +1,152 @@
+"""Kind "failover.leader": one group gets another leader, or a node hands over all that it leads.
+
+The node goes on serving. After handing over everything it is given nothing for RELIEF_SECONDS, because the balancer
+would otherwise undo the failover at once.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.base.json_form import from_json, to_json
+from dwd.base.numbers import parse_number
+from dwd.cluster.decommission.core.facts import GroupFacts, group_name
+from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.failover.context import CHECK, LocalContext
+from dwd.cluster.failover.core.successors import best_successors, priority_of, successors
+from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
+from dwd.meta.core.absences import AbsenceKind, Notice, announcement
+from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.meta.core.leaderships import Move
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+RELIEF_SECONDS = 600
+HAND_OVER = "hand over"
+_SEE = "`dwctl raft status` shows the groups and their voters"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    """Without a `group`, `source` hands over all it leads, and there is no one `target`."""
+
+    subject: str
+    source: int
+    group: int | None = None
+    target: int = 0
+
+
+class LeaderFailover:
+    """Arguments: group (a number, or "control") and optionally to; or node; and reason."""
+
+    name = "failover.leader"
+
+    def __init__(self, parts: LocalContext) -> None:
+        self._parts, self._survey = parts, parts.assessor.survey
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        del force
+        self._parts.admit(self.name, arguments, ("group", "to", "node"))
+        if ("group" in arguments) == ("node" in arguments) or {"node", "to"} <= arguments.keys():
+            raise InvalidArgument(
+                "failover.arguments",
+                "name either one group or one node",
+                hint="`dwctl failover leader GROUP [--to NODE]`, or `dwctl failover leader --all-of NODE`",
+            )
+        groups = await self._survey.settled_groups()
+        if "node" in arguments:
+            return self._plan_all(groups, arguments["node"])
+        return self._plan_one(groups, _find(groups, arguments["group"]), arguments.get("to", ""))
+
+    def _plan_one(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
+        topology, takers = self._survey.meta.view.topology(), self._parts.handing.takers()
+        if not group.leader:
+            raise Unavailable("raft.no_leader", f"{group.name} has no leader now", hint=_SEE)
+        led = Counter(one.leader for one in groups)
+        willing = self._parts.handing.willing()
+        best = min(
+            best_successors(group, takers), key=lambda node: (node not in willing, led[node], node), default=None
+        )
+        if best is None:
+            raise SafetyRefused("failover.last_voter", f"no other voter could lead {group.name}", hint=_SEE)
+        target = node_named(topology, to).node if to else best
+        old, new = node_name(topology, group.leader), node_name(topology, target)
+        if target == group.leader:
+            raise Conflict("failover.leads_already", f"{new} leads {group.name} already", hint=_SEE)
+        if target not in successors(group, takers):
+            raise SafetyRefused("failover.no_heir", f"{new} is no voter of {group.name} that may lead now", hint=_SEE)
+        outranked = any(priority_of(group, node) > priority_of(group, target) for node in (best, group.leader))
+        return JobPlan(
+            steps=(CHECK, HAND_OVER),
+            lines=(f"{group.name}: {old} hands over to {new}",),
+            warnings=("a voter of higher priority will take it back",) if outranked else (),
+            details=to_json(
+                Details(subject=f"{group.name} on {old}", source=group.leader, group=group.group, target=target)
+            ),
+        )
+
+    def _plan_all(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
+        row, takers = node_named(self._survey.meta.view.topology(), wanted), self._parts.handing.takers()
+        led = [group for group in groups if group.leader == row.node]
+        if heirless := [group.name for group in led if not successors(group, takers)]:
+            raise SafetyRefused("failover.last_voter", f"no other voter could lead {listed(heirless)}", hint=_SEE)
+        return JobPlan(
+            steps=(CHECK, HAND_OVER),
+            lines=(
+                f"{row.name} hands over all that it leads, and is given nothing for {RELIEF_SECONDS // 60} minutes",
+            ),
+            estimates=(f"it leads {listed([group.name for group in led]) or 'nothing'} now",),
+            details=to_json(Details(subject=row.name, source=row.node)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        details, parts = from_json(Details, job.plan.details), self._parts
+        source = NodeId(details.source)
+        if job.step_name == CHECK:
+            row = await parts.history.take_turn(job)
+            if details.group is not None and await self._leader(details.group) != source:
+                raise Conflict(PLAN_CHANGED, f"{details.subject} has changed leaders meanwhile", hint=_SEE)
+            await parts.history.begin(job, row, manner="leader", subject=details.subject)
+        elif details.group is None:
+            await job.control(announcement(AbsenceKind.RELIEF, source, Notice(seconds=RELIEF_SECONDS, job=job.id)))
+            await parts.handing.away(job, {source})
+        else:
+            move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
+            await parts.handing.attempt(job, lambda groups: [move] if _leader(groups, move.group) == source else [])
+            if await self._leader(move.group) == source and not await parts.history.has_moved(job):
+                raise DwError("failover.not_taken_over", f"nobody took over {details.subject}", hint=_SEE)
+
+    async def verify(self, job: RunningJob) -> None:
+        details = from_json(Details, job.plan.details)
+        if details.group is None:
+            await self._parts.handing.away(job, {NodeId(details.source)})
+            now = f"{details.subject} leads nothing"
+        elif leader := await self._leader(details.group):
+            now = f"{node_name(self._survey.meta.view.topology(), leader)} leads {group_name(GroupId(details.group))}"
+        else:
+            raise Unavailable("raft.no_leader", f"{group_name(GroupId(details.group))} has no leader now")
+        job.conclude(f"{now}; {await self._parts.history.end(job, DONE)}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What was handed over stays where it is, and the balancer may use the node again."""
+        await self._parts.withdraw(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
+        await self._parts.history.end(job, CANCELLED)
+
+    async def _leader(self, group: int) -> NodeId:
+        return _leader(await self._survey.fleet.groups(), group)
+
+
+def _leader(groups: Sequence[GroupFacts], group: int) -> NodeId:
+    """Raises NotFound for a group that is no more."""
+    return _find(groups, str(group)).leader
+
+
+def _find(groups: Sequence[GroupFacts], wanted: str) -> GroupFacts:
+    number = CONTROL_GROUP if wanted == "control" else parse_number(wanted)
+    for group in groups:
+        if group.group == number:
+            return group
+    raise NotFound("raft.no_group", f"there is no group {wanted[:40]!r}", hint=_SEE)

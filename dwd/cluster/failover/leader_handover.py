@@ -1,0 +1,115 @@
+"""Hands leaderships over for a job, and measures what that costs clients.
+
+The interruption of a group runs from just before its leader is asked until the group has answered a linearizable read,
+which a new leader does only after its first commit. That is an upper bound: requests wait meanwhile, and none fails.
+
+Hazard: a handover carries no lease. One that a former runner sends late only moves a leadership once more.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection, Iterable, Sequence
+
+import structlog
+
+from dwd.base.errors import DwError
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
+from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.decommission.core.quorum import listed
+from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.failover.core.successors import eligible_nodes, moves_away, moves_back
+from dwd.cluster.failover.history import History
+from dwd.meta.core.absences import not_leading
+from dwd.meta.core.audit.commands import GetTrailHead
+from dwd.meta.core.control.job_queries import ListJobs
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.leaderships import Move
+from dwd.meta.core.shard.queries import GetHoldings
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.leaderships import Leaderships
+
+AT_ONCE = 8
+HAND_OVER_SECONDS = 5.0
+POLL_SECONDS = 1.0
+TRIES_MAX = 5
+"""After so many rounds in a row without a success, what is not essential is left to the balancer."""
+_NO_BUCKET = "-"
+
+_log = structlog.get_logger("dwd.failover")
+
+
+class LeaderHandover:
+    """Every method may be called again by another runner."""
+
+    def __init__(self, survey: Survey, leaderships: Leaderships, history: History) -> None:
+        self._survey, self._leaderships, self._history = survey, leaderships, history
+        self._meta, self._clock = survey.meta, survey.clock
+
+    def takers(self) -> frozenset[NodeId]:
+        return eligible_nodes(self._meta.view.topology())
+
+    def willing(self) -> frozenset[NodeId]:
+        """Returns the eligible nodes that the balancer would leave a group with."""
+        return self.takers() - not_leading(self._meta.view.topology(), self._clock.unix_ms())
+
+    async def away(self, job: RunningJob, going: Collection[NodeId]) -> None:
+        """Returns once the nodes lead nothing. Until then the job shows what they still lead."""
+        while True:
+            groups = await self._survey.fleet.groups()
+            left = [group.name for group in groups if group.leader in going]
+            if not left:
+                return
+            moves = moves_away(groups, going, self.willing()) or moves_away(groups, going, self.takers())
+            if not await self._round(job, moves):
+                await job.report(blocker=f"no other voter takes over {listed(left)}: see `dwctl raft status`")
+                await job.wait(POLL_SECONDS)
+
+    async def back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
+        """Gives the nodes their share, as far as they take it."""
+        await self.attempt(job, lambda groups: moves_back(groups, coming, self.willing().union(coming)))
+
+    async def attempt(self, job: RunningJob, moves_of: Callable[[Sequence[GroupFacts]], Sequence[Move]]) -> None:
+        """Makes moves until there are none, or they keep failing. No group is moved twice."""
+        failures, moved = 0, set[GroupId]()
+        while failures < TRIES_MAX:
+            moves = [move for move in moves_of(await self._survey.fleet.groups()) if move.group not in moved]
+            if not moves:
+                return
+            done = await self._round(job, moves)
+            moved.update(done)
+            failures = 0 if done else failures + 1
+            if not done:
+                await job.wait(POLL_SECONDS)
+
+    async def _round(self, job: RunningJob, moves: Sequence[Move]) -> list[GroupId]:
+        """Returns the groups that moved. The control group goes last and alone, so its pause skews no timing."""
+        took: dict[Move, float] = {}
+        shards = iter([move for move in moves if move.group != CONTROL_GROUP])
+
+        async def work(todo: Iterable[Move]) -> None:
+            for move in todo:
+                try:
+                    took[move] = await self._hand_over(move)
+                except DwError as error:
+                    _log.info("leadership not handed over", group=move.group, error=str(error))
+
+        await job.wait(0)  # raises where the lease is gone
+        await asyncio.gather(*(work(shards) for _ in range(AT_ONCE)))
+        await work(move for move in moves if move.group == CONTROL_GROUP)
+        topology = self._meta.view.topology()
+        await self._history.add(job, [(node_name(topology, move.target), seconds) for move, seconds in took.items()])
+        return [move.group for move in took]
+
+    async def _hand_over(self, move: Move) -> float:
+        """Returns the seconds of the interruption."""
+        began = self._clock.monotonic()
+        await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
+        deadline = self._clock.monotonic() + HAND_OVER_SECONDS
+        if move.group == CONTROL_GROUP:
+            await self._meta.read(ListJobs(limit=1), deadline=deadline)
+        elif move.group == AUDIT_GROUP:
+            await self._meta.read_group(move.group, GetTrailHead(), deadline=deadline)
+        else:
+            await self._meta.read_group(move.group, GetHoldings(bucket=_NO_BUCKET), deadline=deadline)
+        return self._clock.monotonic() - began

@@ -1,0 +1,51 @@
+"""Tells the listeners of this node whether it is failed over or stopping, and counts the requests that are left."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dwd.base.admission import Admission
+from dwd.base.ids import NodeId
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.queries import Topology
+
+
+class ListenerState:
+    """Every request reads this state, so it is recomputed only when the control group's state changes."""
+
+    def __init__(self, node: NodeId, topology: Callable[[], Topology | None]) -> None:
+        self._node, self._topology = node, topology
+        self._seen: Topology | None = None
+        self._admission = Admission.OPEN
+        self._stopping: Admission | None = None
+        self._counters: list[Callable[[], int]] = []
+
+    def admission(self) -> Admission:
+        """Returns how clients are admitted. That is unchanged while this node has no copy of the control state."""
+        topology = self._topology()
+        if topology is not None and topology is not self._seen:
+            own = absences(topology, AbsenceKind.FAILOVER).get(self._node)
+            self._admission = (
+                Admission.OPEN if own is None else Admission.CLOSED if own.notice.closed else Admission.CLOSING
+            )
+            self._seen = topology
+        return self._admission if self._admission is Admission.CLOSED else self._stopping or self._admission
+
+    def stop(self, admission: Admission) -> None:
+        """Sets how clients are treated from now on, since the daemon is stopping."""
+        self._stopping = admission
+
+    def why_not_ready(self) -> str:
+        """Implements the readiness check from which load balancers learn of a failover or a stop."""
+        if self._stopping is not None:
+            return "this node is stopping"
+        if self.admission() is Admission.OPEN:
+            return ""
+        return "this node is failed over; `dwctl failover node NODE --return` takes it back"
+
+    def count(self, requests: Callable[[], int]) -> None:
+        """Adds a listener's count of requests in progress."""
+        self._counters.append(requests)
+
+    def requests(self) -> int:
+        return sum(counter() for counter in self._counters)

@@ -1,0 +1,141 @@
+"""Polls the shards once per window on the control group's leader, and starts the job that `ShardBalancer` chooses.
+
+The budget is charged by compare-and-swap before the job starts. So two leaders never both act, and a leader that dies
+in between only wastes a little of the budget.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, GroupId, job_name
+from dwd.cluster.sharding.busy import backup_under_way, jobs_by_shard, shard_jobs
+from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
+from dwd.cluster.sharding.core.budget import ChangeBudget
+from dwd.cluster.sharding.core.decisions import Decision, DecisionRow, Hold
+from dwd.cluster.sharding.core.rules import WINDOW, rules_of
+from dwd.cluster.sharding.core.watch import Watch
+from dwd.cluster.sharding.gauges import SHORTEST_REST_SECONDS
+from dwd.cluster.sharding.store import BalancerStore
+from dwd.cluster.sharding.survey import ShardSurvey
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.events import record
+from dwd.meta.jobs.store import JobStore
+from dwd.meta.records import CALL_SECONDS
+from dwd.runtime.worker import Progress
+
+VERSION = 15
+"""Below this version of control, some node may know neither reports nor the jobs."""
+NOTABLE_SHARE = 0.1
+"""Leaders are spread by the load of those shards that have this share of the limit."""
+
+
+class BalancerWorker:
+    """Worker "shards.steering". It is woken when control changes."""
+
+    name = "shards.steering"
+
+    def __init__(
+        self, *, meta: MetaClient, survey: ShardSurvey, store: BalancerStore, jobs: Callable[[], JobStore], clock: Clock
+    ) -> None:
+        """`jobs` returns the job store, which is built only after all job kinds."""
+        self._meta, self._survey, self._store, self._jobs, self._clock = meta, survey, store, jobs, clock
+        self._looked = clock.monotonic()
+        self._balancer: ShardBalancer | None = None
+        self._budget: tuple[ChangeBudget, int] | None = None
+
+    @property
+    def idle_seconds(self) -> float:
+        topology = self._meta.view.topology_or_none()
+        length = WINDOW.of(topology) if topology else WINDOW.default
+        return max(SHORTEST_REST_SECONDS, self._looked + length - self._clock.monotonic())
+
+    @property
+    def watches(self) -> Mapping[GroupId, Watch]:
+        """It is empty unless this node has led control for a window."""
+        return self._balancer.watches if self._balancer else {}
+
+    def notable_loads(self) -> dict[GroupId, float]:
+        """Returns the operations a second of the shards for which it matters who leads them."""
+        least = NOTABLE_SHARE * rules_of(self._meta.view.topology()).operations_limit
+        loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
+        return {group: load for group, load in loads if load >= least}
+
+    async def work(self) -> Progress:
+        now = self._clock.monotonic()
+        leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
+        if not leads:
+            self._balancer = self._budget = None
+        if now - self._looked >= WINDOW.of(self._meta.view.topology()):
+            self._looked = now
+            if leads:
+                await self._steer()
+        return Progress.IDLE
+
+    async def _steer(self) -> None:
+        shards = await self._survey.shards()
+        balancer = self._balancer = self._balancer or ShardBalancer(await self._store.seasons())
+        ledger, revision = self._budget = self._budget or await self._store.ledger()
+        topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)
+        seen = Situation(
+            now_ms=self._clock.unix_ms(),
+            topology=topology,
+            rules=rules_of(topology),
+            shards=shards,
+            ledger=ledger,
+            job=job_name(live[0].job) if live else "",
+            concerned=jobs_by_shard(self._meta.view),
+            backup=backup_under_way(self._meta.view),
+        )
+        balancer.observe(seen)
+        keys = {shard.group: await self._survey.keys(shard) for shard in balancer.keys_wanted(seen)}
+        for decision in balancer.decide(seen, keys):
+            row = _row(decision, seen) if decision.held else await self._start(decision, seen, revision)
+            watch = balancer.watches[decision.shard]
+            refusal = row.considered[-1] if row.held == Hold.REFUSED else ""
+            if not refusal or refusal != watch.refusal:
+                await self._store.note(row)
+            watch.refusal = refusal
+        await self._store.save_seasons(balancer.watches)
+
+    async def _start(self, decision: Decision, seen: Situation, revision: int) -> DecisionRow:
+        kind, arguments = decision.action.job_kind, decision.arguments
+        event = RecordEvent(
+            kind="shard.decided",
+            text=f"The {seen.rules.mode} mode saw {decision.seen}, so shard {decision.shard} is to {decision.aim}",
+            about=(subjects.group(decision.shard),),
+        )
+        try:
+            plan, _ = await self._jobs().plan(kind, arguments, force=False)  # what is refused costs no budget
+            decision = decision.warned(plan.warnings)
+            if decision.held:
+                return _row(decision, seen)
+            self._budget = None
+            charged = seen.ledger.charged(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
+            await self._store.charge(charged, revision)
+            deadline = self._clock.monotonic() + CALL_SECONDS
+            await record(self._meta, event, deadline=deadline)
+            job, _ = await self._jobs().start(
+                kind, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline
+            )
+        except DwError as error:
+            return _row(decision.noting(error.message, Hold.REFUSED), seen)
+        return replace(_row(decision, seen), job=job_name(job))
+
+
+def _row(decision: Decision, seen: Situation) -> DecisionRow:
+    return DecisionRow(
+        unix_ms=seen.now_ms,
+        mode=seen.rules.mode,
+        shard=decision.shard,
+        action=decision.action,
+        seen=decision.seen,
+        considered=decision.considered,
+        chosen=decision.chosen,
+        held=decision.held or "",
+    )

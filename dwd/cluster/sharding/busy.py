@@ -1,0 +1,59 @@
+"""Finds the live jobs of shards. One shard is split, merged or moved by one job at a time."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict
+from dwd.base.ids import GroupId, JobId, job_name
+from dwd.base.numbers import parse_number
+from dwd.cluster.sharding.core.decisions import Action
+from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.jobs.ports import JobView
+
+BACKUP_KIND = "backup.run"
+_KINDS = frozenset(action.job_kind for action in Action)
+
+
+def shard_jobs(view: JobView) -> list[JobRow]:
+    """Returns the live jobs of shards, the oldest first."""
+    return [job for job in view.live_jobs() if job.kind in _KINDS]
+
+
+def backup_under_way(view: JobView) -> str:
+    """Returns the name of a job that takes a backup, or nothing. One that is paused or blocked does not count."""
+    going = (job for job in view.live_jobs() if job.state is not JobState.PAUSED and not job.blocker)
+    return next((job_name(job.job) for job in going if job.kind == BACKUP_KIND), "")
+
+
+def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
+    """Returns the oldest live job that concerns each shard. Those of a merge or split include its new shards."""
+    found: dict[GroupId, JobRow] = {}
+    shard_map = view.topology().shard_map
+    groups = [one.group for one in shard_map.ranges]
+    for job in shard_jobs(view):
+        named = next((parse_number(one.value) for one in job.arguments if one.name == "shard"), None)
+        for child in (child for one in shard_map.reshardings if one.job == job.job for child in one.children):
+            found.setdefault(child.group, job)
+        if named is not None and named in groups:
+            at = groups.index(GroupId(named))
+            for group in groups[at : at + (2 if job.kind == Action.MERGE.job_kind else 1)]:
+                found.setdefault(group, job)
+    return found
+
+
+def job_on(view: JobView, group: GroupId) -> JobRow | None:
+    """Returns the oldest live job that concerns this shard."""
+    return jobs_by_shard(view).get(group)
+
+
+def require_first(view: JobView, job: JobId, group: GroupId) -> None:
+    """Two jobs may have been planned at once, and the older one goes on. Raises Conflict for the other."""
+    first = job_on(view, group)
+    if first is not None and first.job < job:
+        raise in_the_way(first, group)
+
+
+def in_the_way(job: JobRow, group: GroupId) -> Conflict:
+    """Returns the error for whoever finds that job at work on a shard."""
+    name = job_name(job.job)
+    hint = f"wait for it with `dwctl job watch {name}`, or cancel it"
+    return Conflict("shard.busy", f"{job.kind} concerns shard {group} and is under way: job {name}", hint=hint)

@@ -1,0 +1,210 @@
+"""Chooses at most one shard split, merge or move per window.
+
+Splits have priority, starting with the most overloaded shard. Merges come next, then moves.
+
+Invariants:
+* nothing starts while another shard job is live, within the minimum gap, or beyond the daily budget;
+* a boundary between buckets, which is only made when the cluster is created, is never merged away;
+* an action that is deferred for the same reason as before produces no second decision.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise, zip_longest
+
+from dwd.base.ids import GroupId
+from dwd.base.units import counted, format_duration
+from dwd.cluster.sharding.core.budget import ChangeBudget, daily_budget
+from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX, Criteria
+from dwd.cluster.sharding.core.decisions import Action, Decision, Hold
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.forecast import Seasons
+from dwd.cluster.sharding.core.keys import KeyLoad
+from dwd.cluster.sharding.core.replica_moves import Holding, next_move
+from dwd.cluster.sharding.core.rules import Rules
+from dwd.cluster.sharding.core.split_policy import calls_for_split, split_of
+from dwd.cluster.sharding.core.watch import Watch
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.queries import Topology
+
+SPLITS_LOOKED_AT = 8
+SHARDS_A_NODE_MAX = 64
+REST_WINDOWS = 10
+"""A shard is left alone so long after a job was started for it or refused. A job that fails is not tried at once."""
+LOOK_AGAIN_WINDOWS = 3
+"""A shard that no split helps is passed over so long, which gives other shards their turn. So is one after a job
+has worked on it, while the load of that work fades."""
+_OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Situation:
+    """The cluster in one window. `shards` are in the order of keys; `job` names a live job of shards."""
+
+    now_ms: int
+    topology: Topology
+    rules: Rules
+    shards: Sequence[ShardFacts]
+    ledger: ChangeBudget
+    job: str = ""
+    concerned: Collection[GroupId] = ()
+    """The shards that live jobs work on. Their load is in part that work's."""
+    backup: str = ""
+    """The job of a backup that is making progress. A split sets it back to its last checkpoint."""
+
+
+class ShardBalancer:
+    """In each window, call `observe`, then `keys_wanted`, then `decide` with those keys."""
+
+    def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
+        """`seasons` are what an earlier leader of control had learnt."""
+        self._inherited = dict(seasons or {})
+        self._windows = 0
+        self.watches: dict[GroupId, Watch] = {}
+        """They stand in the order of keys."""
+
+    def observe(self, seen: Situation) -> None:
+        """Takes note of one window. A shard whose leader did not answer is passed over."""
+        before, self.watches = self.watches, {}
+        former = list(before.values())
+        for shard, right in zip_longest(seen.shards, seen.shards[1:]):
+            watch = before.get(shard.group)
+            if watch is None:
+                seasons = self._inherited.pop(shard.group, None) or _seasons_from(former, shard)
+                watch = Watch(shard, seasons, seen.rules)
+            elif watch.forecaster.window_seconds != seen.rules.window_seconds:
+                watch = Watch(shard, watch.forecaster.seasons, seen.rules)
+            self.watches[shard.group] = watch
+            if shard.leader:
+                watch.observe(shard, right, seen.rules, seen.now_ms)
+            if shard.group in seen.concerned:
+                watch.rest = max(watch.rest, LOOK_AGAIN_WINDOWS)
+        self._windows += 1
+
+    def keys_wanted(self, seen: Situation) -> tuple[ShardFacts, ...]:
+        """Returns the shards that call for a split most."""
+        criteria = seen.rules.criteria
+        if criteria is None or seen.rules.paused:
+            return ()
+        calling = [one for one in self._free(seen) if calls_for_split(one, self.watches[one.group], criteria)]
+        return tuple(sorted(calling, key=lambda one: -seen.rules.pressure(one).share)[:SPLITS_LOOKED_AT])
+
+    def decide(self, seen: Situation, keys: Mapping[GroupId, KeyLoad]) -> tuple[Decision, ...]:
+        """Returns what is newly held back, and last the one action to take, if there is one."""
+        criteria = seen.rules.criteria
+        if criteria is None or seen.rules.paused:
+            return ()
+        decisions: list[Decision] = []
+        for wish in self._wishes(seen, keys, criteria):
+            decision, watch = _checked(wish, seen), self.watches[wish.shard]
+            if decision.held is None:
+                watch.rest = REST_WINDOWS
+                watch.told.clear()
+                return (*decisions, decision)
+            if watch.told.get(decision.action) is not decision.held:
+                watch.told[decision.action] = decision.held
+                decisions.append(decision)
+            if decision.held in _OWN_HOLDS:
+                watch.rest = LOOK_AGAIN_WINDOWS
+        return tuple(decisions)
+
+    def _wishes(self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria) -> Iterator[Decision]:
+        for shard in self.keys_wanted(seen):
+            if shard.group in keys:
+                yield split_of(shard, self.watches[shard.group], keys[shard.group], seen.rules, criteria)
+        if merge := self._merge(seen, criteria):
+            yield merge
+        if self._windows >= criteria.hot_windows and not seen.job and (move := self._move(seen, criteria)):
+            yield move
+
+    def _free(self, seen: Situation) -> list[ShardFacts]:
+        return [shard for shard in seen.shards if shard.leader and not self.watches[shard.group].rest]
+
+    def _merge(self, seen: Situation, criteria: Criteria) -> Decision | None:
+        free = {shard.group for shard in self._free(seen)}
+        cold = seen.rules.operations_limit * criteria.merge_below / criteria.split_at
+        for left, right in pairwise(seen.shards):
+            watches = self.watches[left.group], self.watches[right.group]
+            if watches[0].cold < criteria.cold_windows or not {left.group, right.group} <= free:
+                continue
+            if b"\0" not in right.start or left.objects + right.objects > MERGED_OBJECTS_MAX:
+                continue
+            if sum(watch.forecaster.peak_of_day() for watch in watches) >= cold:
+                continue
+            return Decision(
+                shard=left.group,
+                action=Action.MERGE,
+                seen=f"with shard {right.group} at most {seen.rules.pressure(left, right)}; "
+                f"{watches[0].cold} windows cold",
+                considered=("their seasons expect no load within a day",),
+                arguments={"shard": str(left.group)},
+                aim=f"merge with shard {right.group}",
+                keys=left.objects + right.objects,
+            )
+        return None
+
+    def _move(self, seen: Situation, criteria: Criteria) -> Decision | None:
+        if not all(shard.leader for shard in seen.shards):
+            return None  # nobody knows how many replicas each node has
+        move = next_move(
+            seen.topology,
+            seen.shards,
+            busy=seen.rules.operations_limit,
+            up_before_ms=seen.now_ms - criteria.hot_windows * seen.rules.window_seconds * 1_000,
+            resting={group for group, watch in self.watches.items() if watch.rest},
+        )
+        if move is None:
+            return None
+        source, target = (node_name(seen.topology, one.node) for one in (move.source, move.target))
+        return Decision(
+            shard=move.shard.group,
+            action=Action.MOVE,
+            seen=f"{source} has {_carried(move.source)}; {target} has {_carried(move.target)}",
+            considered=("this replica evens out their load best, and the shard stays as well spread over zones",),
+            arguments={"shard": str(move.shard.group), "from": source, "to": target},
+            aim=f"move from {source} to {target}",
+            keys=move.shard.objects // len(move.shard.voters),
+            keeps_gap=not move.fills,
+        )
+
+
+def _checked(wish: Decision, seen: Situation) -> Decision:
+    """Checks a proposed action against the cluster-wide limits."""
+    rules, ledger = seen.rules, seen.ledger
+    if wish.held:
+        return wish
+    if wish.action is Action.SPLIT and len(seen.shards) >= SHARDS_A_NODE_MAX * len(seen.topology.nodes):
+        return wish.noting(f"there are {SHARDS_A_NODE_MAX} shards for each node; add nodes", Hold.TOO_MANY)
+    if in_the_way := _job_in_the_way(wish, seen):
+        return wish.noting(in_the_way, Hold.OTHER_JOB)
+    if wish.keeps_gap and (left := ledger.gap_left_seconds(seen.now_ms, rules.gap_seconds)):
+        return wish.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
+    budget = daily_budget(sum(shard.objects for shard in seen.shards), rules.budget_share)
+    spending = f"it moves about {wish.keys:,} keys; {ledger.spent(seen.now_ms):,} of {budget:,} a day are spent"
+    if not ledger.allows(wish.keys, budget, seen.now_ms):
+        return wish.noting(spending, Hold.BUDGET)
+    return wish.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
+
+
+def _job_in_the_way(wish: Decision, seen: Situation) -> str:
+    """Returns why the proposed action must wait for a job, or an empty string."""
+    if seen.job:
+        return f"job {seen.job} is under way"
+    if seen.backup and wish.action is Action.SPLIT:
+        return f"it would set the backup of job {seen.backup} back"
+    return ""
+
+
+def _seasons_from(former: Sequence[Watch], shard: ShardFacts) -> Seasons:
+    """Returns the seasons of the shard that held this one's first key before."""
+    if not former:
+        return Seasons()
+    at = bisect_right(former, shard.start, key=lambda watch: watch.start) - 1
+    return former[at].forecaster.seasons.for_other_shard()
+
+
+def _carried(holding: Holding) -> str:
+    return f"{counted(holding.replicas, 'replica')} with {holding.operations:,.0f} operations/s"

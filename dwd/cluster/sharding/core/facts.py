@@ -1,0 +1,107 @@
+"""What each replica reports of a shard, and what the reports of all nodes say together."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from dwd.base.ids import GroupId, NodeId
+from dwd.cluster.sharding.core.keys import KeyLoad
+from dwd.meta.core.control.rows import ShardRange
+from dwd.meta.core.shard.ranges import LAST
+from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Load:
+    """Each figure is for one second. `processor` is in seconds too, so 1.0 is one core."""
+
+    reads: float = 0.0
+    writes: float = 0.0
+    log_bytes: float = 0.0
+    processor: float = 0.0
+
+    @property
+    def operations(self) -> float:
+        return self.reads + self.writes
+
+    def plus(self, other: Load) -> Load:
+        return Load(
+            reads=self.reads + other.reads,
+            writes=self.writes + other.writes,
+            log_bytes=self.log_bytes + other.log_bytes,
+            processor=self.processor + other.processor,
+        )
+
+
+NO_LOAD = Load()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Leadership:
+    """What only a leader reports."""
+
+    term: int
+    members: Configuration
+    objects: int
+    bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """One replica's word. It counts the reads that it answered, and writes only if it leads."""
+
+    group: GroupId
+    node: NodeId
+    load: Load
+    leads: Leadership | None = None
+    keys: KeyLoad | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShardFacts:
+    """A shard as a whole. Where no leader has answered, `leader` is 0 and members, size and writes are unknown."""
+
+    group: GroupId
+    start: bytes
+    end: bytes
+    """The first key after the shard; the last shard ends at LAST."""
+    leader: NodeId
+    members: Configuration = EMPTY_CONFIGURATION
+    objects: int = 0
+    bytes: int = 0
+    load: Load = NO_LOAD
+
+    @property
+    def voters(self) -> tuple[NodeId, ...]:
+        return tuple(member.node for member in self.members.voters())
+
+
+def combined(ranges: Sequence[ShardRange], reports: Iterable[Report]) -> tuple[ShardFacts, ...]:
+    """Returns every shard of the map, in the order of keys. Of two leaders the one of the later term is believed."""
+    told: defaultdict[GroupId, list[Report]] = defaultdict(list)
+    for report in reports:
+        told[report.group].append(report)
+    ends = [*(one.start for one in ranges[1:]), LAST]
+    return tuple(_shard(one, end, told[one.group]) for one, end in zip(ranges, ends, strict=False))
+
+
+def _shard(held: ShardRange, end: bytes, reports: Sequence[Report]) -> ShardFacts:
+    load = NO_LOAD
+    for report in reports:
+        load = load.plus(report.load)
+    leaders = [(report.node, report.leads) for report in reports if report.leads]
+    if not leaders:
+        return ShardFacts(group=held.group, start=held.start, end=end, leader=NodeId(0), load=load)
+    node, leads = max(leaders, key=lambda leader: leader[1].term)
+    return ShardFacts(
+        group=held.group,
+        start=held.start,
+        end=end,
+        leader=node,
+        members=leads.members,
+        objects=leads.objects,
+        bytes=leads.bytes,
+        load=load,
+    )

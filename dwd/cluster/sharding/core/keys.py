@@ -1,0 +1,149 @@
+"""Says which keys carry the load of a shard, and where a split would halve that load.
+
+Source: the check of a split key against later requests follows the idea of CockroachDB's load-based splitting.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.escaping import visible
+from dwd.meta.core.load_sketch import HOT_KEYS, LoadSketch
+from dwd.meta.core.shard.ranges import LAST
+
+SAMPLES_MIN = 30
+"""Fewer requests than this say nothing about where the load lies."""
+SINGLE_KEY_SHARE = 2 / 3
+"""A key with this much of the load is the load."""
+SIDE_SHARE_MIN = 0.1
+"""A split that leaves less than this on one side relieves nobody."""
+
+Sample = tuple[tuple[bytes, float], ...]
+"""Keys, each with the operations a second that it stands for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HotKey:
+    """The key had between `operations - error` and `operations` operations a second."""
+
+    key: bytes
+    operations: float
+    error: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyLoad:
+    """The keys of the last one to two windows. `earlier` is the sample of the window before them."""
+
+    operations: float = 0.0
+    hot: tuple[HotKey, ...] = ()
+    """The hottest key comes first."""
+    unlisted: float = 0.0
+    """No other key had more operations a second than this."""
+    sample: Sample = ()
+    earlier: Sample = ()
+
+
+class Spread(StrEnum):
+    """How the load lies on the keys."""
+
+    IDLE = "idle"
+    SHARED = "shared"
+    SINGLE_KEY = "single key"
+    MOVING = "moving"
+    """It wanders along the keys, as writes with rising names do. Each split would leave it all on one side."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Median:
+    """`key` would be the first of the right half; it is empty where no key divides the load."""
+
+    spread: Spread
+    key: bytes = b""
+    left_share: float = 0.0
+    hottest: bytes = b""
+    hottest_share: float = 0.0
+    """The hottest key has at least this share of the operations."""
+
+
+def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, earlier_seconds: float) -> KeyLoad:
+    """Turns counts into rates, so that replicas whose windows differ can be added up."""
+    hot = [
+        HotKey(key=key.encode(), operations=count / recent_seconds, error=error / recent_seconds)
+        for key, (count, error) in recent.hot.items()
+    ]
+    return KeyLoad(
+        operations=recent.operations / recent_seconds,
+        hot=tuple(hot),
+        unlisted=recent.floor / recent_seconds,
+        sample=_weighted(recent, recent_seconds),
+        earlier=_weighted(earlier, earlier_seconds),
+    )
+
+
+def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
+    """Adds up what replicas saw, and keeps the HOT_KEYS hottest. A part that lacks a key adds its bound as error."""
+    unlisted = sum(part.unlisted for part in parts)
+    found: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])
+    for part in parts:
+        for one in part.hot:
+            found[one.key][0] += one.operations - part.unlisted
+            found[one.key][1] += one.error - part.unlisted
+    hot = sorted(
+        (HotKey(key=key, operations=operations, error=max(0.0, error)) for key, (operations, error) in found.items()),
+        key=lambda one: (-one.operations, one.key),
+    )
+    return KeyLoad(
+        operations=sum(part.operations for part in parts),
+        hot=tuple(hot[:HOT_KEYS]),
+        unlisted=max([unlisted, *(one.operations for one in hot[HOT_KEYS:])]),
+        sample=tuple(drawn for part in parts for drawn in part.sample),
+        earlier=tuple(drawn for part in parts for drawn in part.earlier),
+    )
+
+
+def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
+    """Finds the key within a shard's bounds that divides its load most evenly. Below a `trickle` it is idle."""
+    sample, earlier = (tuple(one for one in drawn if start <= one[0] < end) for drawn in (load.sample, load.earlier))
+    if len(sample) < SAMPLES_MIN or load.operations < trickle:
+        return Median(spread=Spread.IDLE)
+    hottest = max(load.hot, key=lambda one: one.operations - one.error, default=HotKey(key=b"", operations=0, error=0))
+    share = (hottest.operations - hottest.error) / load.operations
+    key, left = _halving(sample)
+    spread = Spread.SHARED
+    if share >= SINGLE_KEY_SHARE or not key:
+        spread = Spread.SINGLE_KEY
+    elif len(earlier) >= SAMPLES_MIN and not _divides(_halving(earlier)[0], sample):
+        spread = Spread.MOVING
+    return Median(spread=spread, key=key, left_share=left, hottest=hottest.key, hottest_share=share)
+
+
+def key_text(key: bytes) -> str:
+    """Returns "BUCKET/KEY", with control characters escaped. The open ends of all keys are empty."""
+    if key == LAST:
+        return ""
+    text = key.replace(b"\0", b"/", 1).decode(errors="backslashreplace")
+    return visible(text)
+
+
+def _weighted(tally: LoadSketch, seconds: float) -> Sample:
+    return tuple((key.encode(), tally.operations / len(tally.sample) / seconds) for _, key in tally.sample)
+
+
+def _halving(sample: Sample) -> tuple[bytes, float]:
+    """Returns the key with the share before it that is nearest to a half; no key where all keys are the same."""
+    ordered, total = sorted(sample), sum(weight for _, weight in sample)
+    best, before, last = (b"", 0.0), 0.0, ordered[0][0]
+    for key, weight in ordered:
+        if key != last and abs(before / total - 0.5) < abs(best[1] - 0.5):
+            best = (key, before / total)
+        before, last = before + weight, key
+    return best
+
+
+def _divides(key: bytes, sample: Sample) -> bool:
+    left = sum(weight for drawn, weight in sample if drawn < key) / sum(weight for _, weight in sample)
+    return SIDE_SHARE_MIN <= left <= 1 - SIDE_SHARE_MIN

@@ -1,0 +1,88 @@
+"""Decides whether and where a shard is split: for its load, for its size, or for the load that is forecast."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.units import format_duration
+from dwd.cluster.sharding.core.criteria import Criteria
+from dwd.cluster.sharding.core.decisions import Action, Decision, Hold
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.forecast import CHECKS_MIN, ERROR_MAX, HORIZON
+from dwd.cluster.sharding.core.keys import KeyLoad, Median, Spread, key_text, load_median
+from dwd.cluster.sharding.core.rules import Rules
+from dwd.cluster.sharding.core.watch import Watch
+
+OBJECTS_MIN = 2
+"""A shard with fewer has no key median, however large they are."""
+
+
+def calls_for_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:
+    large = watch.large if shard.objects >= OBJECTS_MIN else 0
+    return max(watch.busy, large, watch.foreseen) >= criteria.hot_windows
+
+
+def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, criteria: Criteria) -> Decision:
+    """Returns the decision for a shard that calls for a split. Size decides where the load gives no key."""
+    wish = Decision(
+        shard=shard.group,
+        action=Action.SPLIT,
+        seen="",
+        arguments={"shard": str(shard.group)},
+        aim="split",
+        keys=shard.objects // 2,
+    )
+    median = load_median(keys, shard.start, shard.end, trickle=rules.trickle)
+    if watch.busy >= criteria.hot_windows:
+        pressure = rules.load_pressure(shard)
+        wish = _by_load(replace(wish, seen=f"{pressure}; {watch.busy} windows above it"), median, pressure.share)
+    elif watch.foreseen >= criteria.hot_windows:
+        wish = _by_forecast(wish, watch, median, rules)
+    if watch.large >= criteria.hot_windows and (wish.held or not wish.seen):
+        return _at_key_median(replace(wish, seen=str(rules.size_pressure(shard)), held=None))
+    return wish
+
+
+def describe(median: Median) -> str:
+    """Describes how the load is distributed over the keys, and what that means for a split."""
+    match median.spread:
+        case Spread.IDLE:
+            return "too few requests name keys to find a load median"
+        case Spread.SHARED:
+            return f"the load median is {key_text(median.key)}, with {median.left_share:.0%} of the load before it"
+        case Spread.SINGLE_KEY:
+            key, share = key_text(median.hottest), median.hottest_share
+            return f"the single key {key} has {share:.0%} of the load, and no split divides a key"
+        case Spread.MOVING:
+            return "the load moves along the keys, so a split would leave all of it on one side"
+
+
+def _by_load(wish: Decision, median: Median, share: float) -> Decision:
+    """`share` is the current or forecast load as a fraction of the limit."""
+    holds = {Spread.IDLE: Hold.NO_KEYS, Spread.SINGLE_KEY: Hold.SINGLE_KEY, Spread.MOVING: Hold.MOVING_LOAD}
+    if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
+        wish = wish.noting(f"the other keys are above the limit even without {key_text(median.hottest)}")
+    else:
+        wish = wish.noting(describe(median), holds.get(median.spread))
+    if wish.held:
+        return wish
+    return replace(wish, arguments={**wish.arguments, "at": median.key.hex()}, aim=f"split at {key_text(median.key)}")
+
+
+def _by_forecast(wish: Decision, watch: Watch, median: Median, rules: Rules) -> Decision:
+    forecaster, limit = watch.forecaster, rules.operations_limit
+    when = format_duration((forecaster.crossing(limit) or HORIZON) * rules.window_seconds)
+    seen = f"{forecaster.load:,.0f} operations/s; the forecast reaches the limit of {limit:,.0f} in {when}"
+    wish, error = replace(wish, seen=seen), forecaster.error
+    if error is None:
+        return wish.noting(f"fewer than {CHECKS_MIN} forecasts were checked yet", Hold.FORECAST_ERROR)
+    remark = f"past forecasts were {error:.0%} off; up to {ERROR_MAX:.0%} is trusted"
+    if not forecaster.trusted:
+        return wish.noting(remark, Hold.FORECAST_ERROR)
+    if median.spread is Spread.IDLE:
+        return _at_key_median(wish.noting(remark).noting(describe(median)))
+    return _by_load(wish.noting(remark), median, forecaster.ahead(HORIZON) / limit)
+
+
+def _at_key_median(wish: Decision) -> Decision:
+    return replace(wish, aim="split at the key median")

@@ -1,0 +1,51 @@
+"""What the leader of control remembers of one shard from window to window."""
+
+from __future__ import annotations
+
+import math
+
+from dwd.cluster.sharding.core.decisions import Action, Hold
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.forecast import Forecaster, Seasons
+from dwd.cluster.sharding.core.rules import Rules
+
+COOLED = 0.8
+"""A streak above a limit ends only below this share of it, so that a load that wavers around the limit still counts."""
+
+
+class Watch:
+    """Streaks and rests count windows."""
+
+    def __init__(self, shard: ShardFacts, seasons: Seasons, rules: Rules) -> None:
+        self.start = shard.start
+        self.forecaster = Forecaster(seasons, rules.window_seconds)
+        self.busy = self.large = self.foreseen = 0
+        self.cold = 0
+        """For so long the shard and its right neighbour together have been below the limit for merging."""
+        self.rest = 0
+        self.told: dict[Action, Hold] = {}
+        """Why each action was last held back. The same reason makes no second row."""
+        self.refusal = ""
+        """Why its last job was refused. That makes no second row either."""
+
+    def observe(self, shard: ShardFacts, right: ShardFacts | None, rules: Rules, now_ms: int) -> None:
+        self.rest = max(0, self.rest - 1)
+        self.forecaster.observe(shard.load.operations, now_ms)
+        criteria = rules.criteria
+        if criteria is None:
+            self.busy = self.large = self.foreseen = self.cold = 0
+            return
+        self.busy = _streak(self.busy, rules.load_pressure(shard).share)
+        self.large = _streak(self.large, rules.size_pressure(shard).share)
+        crosses = criteria.forecasts and self.forecaster.crossing(rules.operations_limit) is not None
+        self.foreseen = self.foreseen + 1 if crosses else 0
+        together = rules.pressure(shard, right).share * criteria.split_at if right and right.leader else math.inf
+        self.cold = self.cold + 1 if together < criteria.merge_below else 0
+        if not (self.busy or self.large or self.foreseen):
+            self.told.pop(Action.SPLIT, None)
+        if not self.cold:
+            self.told.pop(Action.MERGE, None)
+
+
+def _streak(windows: int, share: float) -> int:
+    return windows + 1 if share >= 1 else windows if share >= COOLED else 0

@@ -1,0 +1,74 @@
+"""Smooths what one replica counts: an exponentially weighted moving average (EWMA) over windows.
+
+Counts and seconds fade alike, and a rate is their quotient. So a young replica shows its true rate at once, and the
+window that is still running counts as far as it has come.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.cluster.sharding.core.facts import Load
+from dwd.cluster.sharding.core.keys import KeyLoad, key_load, summed
+from dwd.meta.core.load_sketch import LoadSketch, Traffic
+
+FADE = 0.5
+"""What is left of the past after one window."""
+SECONDS_MIN = 1.0
+"""A few requests in a replica's first milliseconds are no rate."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Window:
+    traffic: Traffic = field(default_factory=Traffic)
+    seconds: float = 0.0
+
+
+class Windows:
+    """The load of one replica. Times are monotonic seconds; `length` is that of a window."""
+
+    def __init__(self, now: float) -> None:
+        self._began = now
+        self._running = Traffic()
+        self._last = self._earlier = _Window()
+        self._faded = [0.0] * len(_figures(self._running, 0.0))
+
+    def add(self, traffic: Traffic) -> None:
+        self._running.absorb(traffic)
+
+    def close(self, now: float, length: float) -> None:
+        """Ends the running window."""
+        self._faded = self._sums(now, length)
+        self._earlier, self._last = self._last, _Window(traffic=self._running, seconds=now - self._began)
+        self._began, self._running = now, Traffic()
+
+    def load(self, now: float, length: float, *, with_writes: bool) -> Load:
+        """Every replica applies every write, so only one of them may report writes."""
+        *sums, seconds = self._sums(now, length)
+        reads, reading, writes, log_bytes, writing = (figure / max(seconds, SECONDS_MIN) for figure in sums)
+        if not with_writes:
+            return Load(reads=reads, processor=reading)
+        return Load(reads=reads, writes=writes, log_bytes=log_bytes, processor=reading + writing)
+
+    def keys(self, now: float, *, with_writes: bool) -> KeyLoad:
+        """Returns the keys of the last window and the running one."""
+        seconds = max(self._last.seconds + now - self._began, SECONDS_MIN)
+        windows = (self._running, self._last.traffic, self._earlier.traffic)
+        kinds = [[one.reads for one in windows], *([[one.writes for one in windows]] if with_writes else [])]
+        parts = []
+        for running, last, earlier in kinds:
+            recent = LoadSketch()
+            recent.absorb(last)
+            recent.absorb(running)
+            parts.append(key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
+        return summed(parts)
+
+    def _sums(self, now: float, length: float) -> list[float]:
+        seconds = now - self._began
+        left = FADE ** (seconds / length)
+        return [past * left + new for past, new in zip(self._faded, _figures(self._running, seconds), strict=True)]
+
+
+def _figures(traffic: Traffic, seconds: float) -> tuple[float, ...]:
+    reads, writes = traffic.reads, traffic.writes
+    return reads.operations, reads.seconds, writes.operations, writes.bytes, writes.seconds, seconds

@@ -1,0 +1,84 @@
+"""The load and the size of the replicas on this node. Asking for them wakes no group."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, NotFound, StorageFailed, Unavailable
+from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.cluster.sharding.core.facts import Leadership, Report
+from dwd.cluster.sharding.core.rules import WINDOW
+from dwd.cluster.sharding.core.windows import Windows
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.rows import ShardCounts
+from dwd.meta.local import Consensus
+from dwd.meta.store.meter import Meter
+from dwd.runtime.worker import Progress
+
+SHORTEST_REST_SECONDS = 0.05
+
+
+class Gauges:
+    """Worker "shards.load", which closes the windows. It is woken when control changes."""
+
+    name = "shards.load"
+
+    def __init__(self, *, node: NodeId, host: Consensus, meta: MetaClient, meter: Meter, clock: Clock) -> None:
+        self._node, self._host, self._meta, self._meter, self._clock = node, host, meta, meter, clock
+        self._began = clock.monotonic()
+        self._windows: dict[GroupId, Windows] = {}
+        self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
+
+    @property
+    def idle_seconds(self) -> float:
+        topology = self._meta.view.topology_or_none()
+        length = WINDOW.of(topology) if topology else WINDOW.default
+        return max(SHORTEST_REST_SECONDS, self._began + length - self._clock.monotonic())
+
+    async def work(self) -> Progress:
+        self._collect()
+        now, length = self._clock.monotonic(), WINDOW.of(self._meta.view.topology())
+        if now - self._began >= length:
+            self._began = now
+            for windows in self._windows.values():
+                windows.close(now, length)
+        return Progress.IDLE
+
+    async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
+        """Reports on these shards, or on all that are here. Raises Unavailable without a copy of control."""
+        self._collect()
+        length, reports = WINDOW.of(self._meta.view.topology()), []
+        for group, windows in list(self._windows.items()):
+            if groups and group not in groups:
+                continue
+            leads = await self._leadership(group)
+            now, writes = self._clock.monotonic(), leads is not None
+            load = windows.load(now, length, with_writes=writes)
+            told = windows.keys(now, with_writes=writes) if keys else None
+            reports.append(Report(group=group, node=self._node, load=load, leads=leads, keys=told))
+        return reports
+
+    def _collect(self) -> None:
+        """Empties the meter. A replica is measured from when it is first seen, so replaying its log is no load."""
+        before, counted, now = self._windows, self._meter.take(), self._clock.monotonic()
+        for group in before.keys() & counted.keys():
+            before[group].add(counted[group])
+        here = set(self._meta.shards()).intersection(self._host.groups())
+        self._windows = {group: before.get(group) or Windows(now) for group in here}
+        self._counts = {group: known for group, known in self._counts.items() if group in self._windows}
+
+    async def _leadership(self, group: GroupId) -> Leadership | None:
+        """Returns None unless this replica leads and can be read. Its database is read only after it has changed."""
+        if not self._host.leads(group):
+            return None
+        try:
+            position, known = self._host.applied(group), self._counts.get(group)
+            if known is None or known[0] != position:
+                known = self._counts[group] = (position, await self._meta.last_counts(group))
+            status = self._host.status(group)
+        except (Unavailable, NotFound, Corrupt, StorageFailed):
+            return None
+        return Leadership(
+            term=status.term, members=status.configuration, objects=known[1].objects, bytes=known[1].bytes
+        )

@@ -1,0 +1,72 @@
+"""The job "shard.merge": one new shard takes over the keys of two neighbours (docs/design/splits.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
+from dwd.base.ids import job_name
+from dwd.base.json_form import to_json
+from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX
+from dwd.cluster.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
+from dwd.meta.core.control.resharding_commands import SHARD_BUSY
+from dwd.meta.core.shard.queries import GetCounts
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
+"""The limits count both shards together. Requests wait while the rows are joined, and should not wait for seconds."""
+RESTORE_KIND = "backup.restore"
+UNFINISHED_RESTORES = "restore.attempt"
+
+
+class MergeKind:
+    """Implements `dwd.meta.jobs.kinds.JobKind`. Its argument names the left shard."""
+
+    name = "shard.merge"
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        steps, topology = self._steps, await self._steps.topology()
+        left, start, cut = shard_named(arguments, topology.shard_map)
+        right = next((one.group for one in topology.shard_map.ranges if one.start == cut), None)
+        if right is None or (span := topology.shard_map.span_of(right)) is None:
+            hint = "name the left one of two neighbours; see `dwctl shard list`"
+            raise InvalidArgument("shard.no_neighbour", f"shard {left} is the last one", hint=hint)
+        await steps.require_free(topology, (left, right))
+        if restore := next((row for row in steps.meta.view.live_jobs() if row.kind == RESTORE_KIND), None):
+            hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
+            raise Conflict(SHARD_BUSY, "a restore is under way, and a merge would make it fail", hint=hint)
+        if steps.meta.view.has_records(UNFINISHED_RESTORES):
+            message = "a restore is unfinished, and a merge would forget what clients have deleted since it began"
+            raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")
+        counts = [await steps.meta.read_group(one, GetCounts(), deadline=steps.soon()) for one in (left, right)]
+        objects, blocks = sum(one.objects for one in counts), sum(one.blocks for one in counts)
+        large = objects > MERGED_OBJECTS_MAX or blocks > BLOCKS_MAX
+        if large and not force:
+            raise SafetyRefused(
+                "shard.too_large",
+                f"shards {left} and {right} have {objects:,} objects and {blocks:,} blocks, too many to join quickly",
+                hint="their requests would wait for seconds and might fail; --force merges them all the same",
+            )
+        return JobPlan(
+            steps=(RESERVE, SWITCH),
+            lines=(
+                f"merge shards {left} and {right}",
+                f"a new shard takes their place on the nodes of shard {left}; requests wait while it is made",
+            ),
+            warnings=(*(["requests may fail while so many rows are joined"] if large else []), *backup_warnings(steps)),
+            estimates=(f"{objects:,} objects",),
+            details=to_json(Details(parents=(left, right), start=start, end=span[1])),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        await (self._steps.reserve(job) if job.step_name == RESERVE else self._steps.switch(job))
+
+    async def verify(self, job: RunningJob) -> None:
+        (left, right), children = details_of(job).parents, await self._steps.verify(job)
+        job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves it to `Resharder`, which calls the merge off unless a shard has closed, and else finishes it."""

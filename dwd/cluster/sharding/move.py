@@ -1,0 +1,266 @@
+"""The job shard.move: one replica of a shard goes to another node, while the shard serves.
+
+The job pins the members that it wants, and the shard's leader takes the steps as it does for any pin
+(`dwd.meta.core.membership`): learner, caught up, joint change, removed. Then the job gives the choice of members back.
+
+Invariants:
+* the pin is changed only by compare-and-swap, so what an operator pins meanwhile stands, and ends the job;
+* a job that is cancelled, or whose target goes away, puts back the pin that it found.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused, Unavailable
+from dwd.base.ids import GroupId, NodeId
+from dwd.base.json_form import from_json, to_json
+from dwd.base.numbers import parse_number
+from dwd.cluster.sharding.busy import in_the_way, job_on, require_first
+from dwd.cluster.sharding.core.decisions import Action
+from dwd.cluster.sharding.core.facts import ShardFacts
+from dwd.cluster.sharding.core.replica_moves import best_target, would_stay
+from dwd.cluster.sharding.survey import ShardSurvey
+from dwd.meta.core import pins
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.job_rows import arguments_of
+from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.core.membership import pin_of
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.ports import JobMeta
+from dwd.meta.records import CALL_SECONDS
+
+PIN, LEARN, CHANGE, REMOVE, UNPIN = STEPS = (
+    "pin the new members",
+    "add a learner",
+    "catch up, and change the voters",
+    "remove the old replica",
+    "give the choice of members back",
+)
+POLL_SECONDS = 0.5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    """`before`, `during` and `after` are the shard's pins as settings hold them; an empty one is no pin."""
+
+    group: GroupId
+    source: NodeId
+    target: NodeId
+    members: tuple[NodeId, ...]
+    before: str
+    during: str
+    after: str
+
+
+_REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
+    LEARN: ("{target} gets a replica", lambda shard, move: shard.members.on_node(move.target) is not None),
+    CHANGE: ("{target} catches up", lambda shard, move: move.target in shard.voters),
+    REMOVE: ("{source} gives up its replica", lambda shard, move: shard.members.on_node(move.source) is None),
+}
+"""For each step that waits: what it waits for, in words and as a test."""
+
+
+class MoveKind:
+    """Arguments: `shard`, `from`, and `to` unless the cluster is to choose the node."""
+
+    name = Action.MOVE.job_kind
+
+    def __init__(self, *, meta: JobMeta, survey: ShardSurvey, clock: Clock) -> None:
+        self._meta, self._survey, self._clock = meta, survey, clock
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        number = parse_number(arguments.get("shard", ""))
+        if number is None or "from" not in arguments or set(arguments) - {"shard", "from", "to"}:
+            hint = "for example: dwctl shard move 1 --from n1 --to n6"
+            raise InvalidArgument("shard.move_arguments", "a move takes `shard`, `from` and perhaps `to`", hint=hint)
+        topology = self._meta.view.topology()
+        group = GroupId(number)
+        topology.shard_map.require(group)
+        if live := job_on(self._meta.view, group):
+            if (live.kind, live.arguments) == (self.name, arguments_of(arguments)):
+                return live.plan
+            raise in_the_way(live, group)
+        shards = await self._survey.shards()
+        shard = next((one for one in shards if one.group == group and one.leader), None)
+        if shard is None:
+            raise _leaderless(group)
+        source = node_named(topology, arguments["from"]).node
+        named = arguments.get("to")
+        target = node_named(topology, named).node if named else best_target(topology, shards, shard, source)
+        return _planned(topology, shard, source, _fit_target(topology, shard, source, target, force=force), force=force)
+
+    async def run(self, job: RunningJob) -> None:
+        move = from_json(Details, job.plan.details)
+        if job.step_name == PIN:
+            await self._pin(job, move)
+        elif job.step_name == UNPIN:
+            await _repin(job, move, move.after)
+        else:
+            await self._follow(job, move)
+
+    async def verify(self, job: RunningJob) -> None:
+        move = from_json(Details, job.plan.details)
+        shard, topology = await self._look(move), self._meta.view.topology()
+        source, target = node_name(topology, move.source), node_name(topology, move.target)
+        if move.target not in shard.voters or move.source in shard.voters:
+            raise Conflict("shard.move_undone", f"the vote has gone back from {target}", hint=_see(move.group))
+        job.conclude(f"shard {move.group} has moved from {source} to {target}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        move = from_json(Details, job.plan.details)
+        await _repin(job, move, move.before)
+
+    async def _pin(self, job: RunningJob, move: Details) -> None:
+        """The children of a shard would inherit the pin, and nobody would take it from them."""
+        setting = pins.setting_of(move.group)
+        if (await self._topology()).setting(setting) == move.during:
+            return
+        require_first(self._meta.view, job.id, move.group)
+        _require_no_resharding(await self._topology(), move.group)
+        if _nodes(await self._look(move)) != move.members:
+            raise _overruled(move.group)
+        _ = await job.control(SetSetting(name=setting, value=move.during, expected=move.before))
+
+    async def _follow(self, job: RunningJob, move: Details) -> None:
+        words, reached = _REACHED[job.step_name]
+        while True:
+            try:
+                shard = await self._look(move)
+                if reached(shard, move):
+                    return
+                if _trouble(self._meta.view.topology(), shard, move):  # this node's copy may be behind
+                    await self._confirm_trouble(shard, move)
+            except (Conflict, NotFound):
+                await _repin(job, move, move.before)
+                raise
+            source, target = (node_name(self._meta.view.topology(), node) for node in (move.source, move.target))
+            await job.report(blocker=words.format(source=source, target=target))
+            await job.wait(POLL_SECONDS)
+
+    async def _confirm_trouble(self, shard: ShardFacts, move: Details) -> None:
+        if trouble := _trouble(await self._topology(), shard, move):
+            raise trouble
+
+    async def _look(self, move: Details) -> ShardFacts:
+        shard = await self._survey.shard(move.group, among=(*move.members, move.target))
+        if not shard.leader:
+            shard = await self._survey.shard(move.group)
+        if not shard.leader:
+            raise _leaderless(move.group)
+        return shard
+
+    async def _topology(self) -> Topology:
+        return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + CALL_SECONDS)
+
+
+def _fit_target(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId | None, *, force: bool) -> NodeId:
+    """Raises NotFound, InvalidArgument, SafetyRefused."""
+    name, group = node_name(topology, source), shard.group
+    if source not in shard.voters:
+        raise NotFound("shard.no_voter", f"{name} is no voter of shard {group}", hint=_see(group))
+    if shard.voters == (source,) and (target is None or not force):
+        message = f"{name} is the last voter of shard {group}, which would stop if either node failed during the move"
+        hint = "add nodes first" + ("" if target is None else ", or override: --force")
+        raise SafetyRefused("shard.last_voter", message, hint=hint)
+    if target is None:
+        raise SafetyRefused("shard.no_target", f"every node that works holds shard {group}", hint="add a node first")
+    name = node_name(topology, target)
+    if target in shard.voters:
+        raise InvalidArgument("shard.target_votes", f"{name} is a voter of shard {group} already", hint=_see(group))
+    if not _takes(topology, target):
+        raise SafetyRefused("shard.bad_target", f"{name} is down, drained or failed over", hint="see `dwctl node list`")
+    return target
+
+
+def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId, *, force: bool) -> JobPlan:
+    """Raises SafetyRefused, and Conflict while the members are changing."""
+    group, present, pinned = shard.group, pins.as_it_is(shard.group, shard.members), pin_of(topology, shard.group)
+    settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
+    _require_no_resharding(topology, group)
+    if shard.members.is_joint or not settled:
+        hint = f"wait until `dwctl raft status {group}` shows nothing to do"
+        raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)
+    roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
+    wish = pins.Pin(group=group, roles=roles)
+    up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
+    leaving = absences(topology, AbsenceKind.FAILOVER)
+    reachable = up if force and source in leaving else up.difference(leaving)
+    warnings = pins.judge(shard.members, wish, reachable=reachable, force=force)
+    old, new = node_name(topology, source), node_name(topology, target)
+    stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
+    if stays_pinned and pinned is None:
+        message = f"with {new} for {old}, shard {group} would be spread worse than the cluster wants it"
+        if not force:
+            raise SafetyRefused("shard.worse_spread", message, hint="choose a node of another zone, or say --force")
+        warnings = (*warnings, f"forced: {message}; it stays pinned until `dwctl raft member auto {group}`")
+    during = pins.encode_pin(wish)
+    details = Details(
+        group=group,
+        source=source,
+        target=target,
+        members=_nodes(shard),
+        before=topology.setting(pins.setting_of(group)),
+        during=during,
+        after=during if stays_pinned else "",
+    )
+    voters = ", ".join(sorted(node_name(topology, node) for node in {*shard.voters, target} - {source}))
+    return JobPlan(
+        steps=STEPS,
+        lines=(f"the replica of shard {group} on {old} moves to {new}", f"voters afterwards: {voters}"),
+        warnings=warnings,
+        estimates=(f"the rows of {shard.objects:,} objects are copied; their bytes stay where they are",),
+        details=to_json(details),
+    )
+
+
+def _require_no_resharding(topology: Topology, group: GroupId) -> None:
+    if topology.shard_map.resharding_of(group):  # it may outlast a job that was cancelled
+        raise Conflict("shard.busy", f"shard {group} is in a split or merge that has not ended", hint="try again soon")
+
+
+def _trouble(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
+    """Returns why the move cannot come to its end."""
+    if topology.setting(pins.setting_of(move.group)) != move.during:
+        return _overruled(move.group)
+    if move.target not in shard.voters and not _takes(topology, move.target):
+        message = f"{node_name(topology, move.target)} went down or away before it had caught up"
+        return Conflict("shard.target_gone", message, hint="the shard keeps its members; move it to another node")
+    return None
+
+
+async def _repin(job: RunningJob, move: Details, pin: str) -> None:
+    """Replaces the job's own pin, and no other."""
+    try:
+        _ = await job.control(SetSetting(name=pins.setting_of(move.group), value=pin, expected=move.during))
+    except Conflict as error:
+        if error.code != "meta.setting_changed":
+            raise
+
+
+def _takes(topology: Topology, node: NodeId) -> bool:
+    row = topology.node(node)
+    if row is None or node in absences(topology, AbsenceKind.FAILOVER):
+        return False
+    return row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE
+
+
+def _nodes(shard: ShardFacts) -> tuple[NodeId, ...]:
+    return tuple(sorted(member.node for member in shard.members.members))
+
+
+def _see(group: GroupId) -> str:
+    return f"`dwctl shard show {group}` names its voters"
+
+
+def _overruled(group: GroupId) -> Conflict:
+    return Conflict("shard.move_overruled", f"the members of shard {group} were changed meanwhile", hint=_see(group))
+
+
+def _leaderless(group: GroupId) -> Unavailable:
+    return Unavailable("shard.no_leader", f"shard {group} has no leader now", hint=f"see `dwctl raft status {group}`")

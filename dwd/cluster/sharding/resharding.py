@@ -1,0 +1,212 @@
+"""The steps that the jobs "shard.split" and "shard.merge" share. `dwd.cluster.sharding.resharder` does the voters'
+part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, WrongShard
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.json_form import from_json
+from dwd.base.numbers import parse_number
+from dwd.cluster.sharding import busy
+from dwd.cluster.sharding.resharder import call_off
+from dwd.meta.client import MetaClient
+from dwd.meta.core import membership
+from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.resharding_commands import SHARD_BUSY, BeginResharding
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.control.shard_map import Resharding, ShardMap
+from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
+from dwd.meta.core.shard.resharding import schema
+from dwd.meta.core.shard.resharding.apply import data_voters
+from dwd.meta.core.shard.resharding.commands import CloseShard, GetShardStanding, ShardStanding
+from dwd.meta.core.versions import AUTOMATIC
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.raft.core.configuration_codec import decode_configuration
+
+SHARD = "shard"
+RESERVE, SWITCH, TRIM = "reserve", "copy and switch", "trim"
+BACKUP_TRACKS = "backup.track"
+CALL_SECONDS = 10.0
+LOOK_SECONDS = 0.1
+TRIM_LOOK_SECONDS = 0.5
+READY_SECONDS_MAX = 3_600.0
+"""Voters that have not copied the shard by then never will. Until the job ends the shard cannot get others."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    """The details of a plan name the parents, and the shard keys [start, end) that they cover."""
+
+    parents: tuple[GroupId, ...]
+    start: bytes
+    end: bytes
+
+
+def details_of(job: RunningJob) -> Details:
+    return from_json(Details, job.plan.details)
+
+
+class Steps:
+    """Every method raises what asking and proposing raise."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self.meta, self._clock = meta, clock
+
+    def soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+    async def topology(self) -> Topology:
+        return await self.meta.read(GetTopology(), deadline=self.soon())
+
+    async def require_free(self, topology: Topology, parents: Sequence[GroupId]) -> None:
+        """Raises Conflict SHARD_BUSY, and SafetyRefused, for shards that cannot be split or merged now."""
+        for parent in parents:
+            if job := busy.job_on(self.meta.view, parent):
+                raise busy.in_the_way(job, parent)
+            if topology.shard_map.resharding_of(parent) is not None:
+                raise _busy(parent, "is in a split or merge that has not ended")
+            present = decode_configuration((await self._fit(parent)).configuration)
+            if away := _away(topology, [one.node for one in data_voters(present).members]):
+                raise _voter_away(parent, away)
+            if present.is_joint or membership.outstanding(membership.wanted(topology, parent, present), present):
+                raise _busy(parent, "is moving to other nodes")
+
+    async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
+        """The step RESERVE. From here on the parents get the first one's voters, and keep them."""
+        parents = details_of(job).parents
+        for parent in parents:
+            busy.require_first(self.meta.view, job.id, parent)
+        standings = [await self._fit(parent) for parent in parents]
+        voters = data_voters(decode_configuration(standings[0].configuration)).members
+        await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
+
+    async def switch(self, job: RunningJob) -> None:
+        """The step SWITCH: closes the first parent once all voters are ready, and waits until the children serve.
+
+        Raises SafetyRefused, with nothing changed, where a voter goes down before that.
+        """
+        patience = self._clock.monotonic() + READY_SECONDS_MAX
+        topology, closed = await self.topology(), False
+        while one := _resharding_of(job, topology):
+            closed = closed or one.published or await self._try_to_close(job, one, topology, patience)
+            if closed:
+                await job.report(blocker=_waiting_for(topology, one.voters, one.born, "start the new shards"))
+            await job.wait(LOOK_SECONDS)
+            topology = self.meta.view.topology()
+            if _resharding_of(job, topology) is None:  # this node's copy may be from before the reservation
+                topology = await self.topology()
+        if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
+            raise Conflict("shard.called_off", "it was called off, and nothing has changed", hint="start it again")
+
+    async def wait_for_trim(self, job: RunningJob) -> None:
+        """The step TRIM. Their leaders trim the children, whether or not this waits."""
+        trimmed: dict[GroupId, int] = {}
+        while True:
+            standings = {child: await self._standing(child) for child in await self.children(job)}
+            trimmed.update((child, one.trimmed) for child, one in standings.items() if one.trimming)
+            if not any(one.trimming for one in standings.values()):
+                return await job.report(done=job.plan.total)
+            await job.report(done=min(sum(trimmed.values()), job.plan.total))
+            await job.wait(TRIM_LOOK_SECONDS)
+
+    async def children(self, job: RunningJob) -> list[GroupId]:
+        """Returns the shards that have the parents' keys now. The first may have been merged with its neighbour."""
+        details, ranges = details_of(job), (await self.topology()).shard_map.ranges
+        first = max(one.start for one in ranges if one.start <= details.start)
+        return [one.group for one in ranges if first <= one.start < details.end]
+
+    async def verify(self, job: RunningJob) -> list[GroupId]:
+        """Returns the children, once each has answered."""
+        children = await self.children(job)
+        if set(children) & set(details_of(job).parents):
+            raise Conflict("shard.not_replaced", "the map still has the old shard", hint="start the job again")
+        for child in children:
+            await self._standing(child)
+        return children
+
+    async def _try_to_close(self, job: RunningJob, one: Resharding, topology: Topology, patience: float) -> bool:
+        """Returns whether the first parent is closed."""
+        away = _away(topology, one.voters)
+        waiting = _waiting_for(topology, one.voters, one.ready, "copy the shard")
+        if away or (waiting and self._clock.monotonic() > patience):
+            if not await call_off(self.meta, one, deadline=self.soon()):
+                return True
+            hint = "`dwctl worker list` says what keeps the worker shards.reshard from it"
+            raise _voter_away(one.parents[0], away) if away else SafetyRefused("shard.not_ready", waiting, hint=hint)
+        if waiting:
+            await job.report(blocker=waiting)
+            return False
+        with suppress(WrongShard):  # an earlier try has closed it
+            await job.shard(one.parents[0], CloseShard(resharding=one.id, voters=one.voters))
+        return True
+
+    async def _fit(self, parent: GroupId) -> ShardStanding:
+        """Raises Conflict for a shard whose rows do not allow it yet."""
+        try:
+            standing = await self._standing(parent)
+        except WrongShard as error:
+            raise _busy(parent, "was split or merged meanwhile") from error
+        if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
+            raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
+        if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
+            raise _busy(parent, "has a later version than control, as while an upgrade is rolled back")
+        if standing.trimming or standing.closed_for:
+            raise _busy(parent, "still trims after its split" if standing.trimming else "is being replaced")
+        return standing
+
+    async def _standing(self, group: GroupId) -> ShardStanding:
+        return await self.meta.read_group(group, GetShardStanding(), deadline=self.soon())
+
+
+def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str) -> tuple[GroupId, bytes, bytes]:
+    """Returns the shard of a job, with its bounds. `others` are further arguments. Raises InvalidArgument, NotFound."""
+    number = parse_number(arguments.get(SHARD, ""))
+    if number is None or set(arguments) - {SHARD, *others}:
+        raise InvalidArgument("shard.arguments", f"the job takes {' and '.join((f'{SHARD}=NUMBER', *others))}")
+    group = GroupId(number)
+    return group, *shard_map.require(group)
+
+
+def backup_warnings(steps: Steps) -> tuple[str, ...]:
+    """Until an upgrade from 1.1 is finalised, backups follow shards by their ids, and new ones make them begin anew."""
+    if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
+        return ()
+    return ("backups take a new base; a continuous one cannot restore to the moments until that is done",)
+
+
+def _resharding_of(job: RunningJob, topology: Topology) -> Resharding | None:
+    return next((one for one in topology.shard_map.reshardings if one.job == job.id), None)
+
+
+def _away(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
+    rows = {node: topology.node(node) for node in voters}
+    return [_name(topology, node) for node, row in rows.items() if row is None or row.liveness is not Liveness.UP]
+
+
+def _waiting_for(topology: Topology, voters: Sequence[NodeId], done: Sequence[NodeId], what: str) -> str:
+    names = sorted(_name(topology, node) for node in voters if node not in done)
+    return f"{', '.join(names)} still {'has' if len(names) == 1 else 'have'} to {what}" if names else ""
+
+
+def _name(topology: Topology, node: NodeId) -> str:
+    row = topology.node(node)
+    return hex_id(node) if row is None else row.name
+
+
+def _busy(group: GroupId, what: str) -> Conflict:
+    return Conflict(SHARD_BUSY, f"shard {group} {what}", hint=f"try again after that; see `dwctl shard show {group}`")
+
+
+def _voter_away(group: GroupId, names: Sequence[str]) -> SafetyRefused:
+    return SafetyRefused(
+        "shard.voter_down",
+        f"a voter of shard {group} is down ({', '.join(names)}), so new shards would begin with a copy too few",
+        hint="start the node, or move the shard away from it with `dwctl shard move`",
+    )

@@ -1,0 +1,104 @@
+"""The job "shard.split": two new shards take over the keys of one (docs/design/splits.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import GroupId
+from dwd.base.json_form import to_json
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.cluster.sharding.core.keys import key_text
+from dwd.cluster.sharding.resharding import (
+    RESERVE,
+    SWITCH,
+    TRIM,
+    Details,
+    Steps,
+    backup_warnings,
+    details_of,
+    shard_named,
+)
+from dwd.meta.core.shard.queries import GetCounts
+from dwd.meta.core.shard.resharding.commands import FindMedian
+from dwd.meta.core.shard.state import BUCKET_NAME_BYTES_MAX
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+AT = "at"
+"""The first shard key of the right half, in hex. Without it the shard is cut at the median of its keys."""
+
+
+class SplitKind:
+    """Implements `dwd.meta.jobs.kinds.JobKind`."""
+
+    name = "shard.split"
+
+    def __init__(self, steps: Steps) -> None:
+        self._steps = steps
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        steps, topology = self._steps, await self._steps.topology()
+        shard, start, end = shard_named(arguments, topology.shard_map, AT)
+        await steps.require_free(topology, (shard,))
+        cut = await self._cut(arguments, shard)
+        if not start < cut < end:
+            hint = f"`dwctl shard show {shard}` says which keys it has"
+            raise InvalidArgument("shard.outside", f"{key_text(cut)} does not lie inside shard {shard}", hint=hint)
+        counts = await steps.meta.read_group(shard, GetCounts(), deadline=steps.soon())
+        median = () if AT in arguments else (f"the median is {key_text(cut)} now",)
+        return JobPlan(
+            steps=(RESERVE, SWITCH, TRIM),
+            lines=(
+                f"split shard {shard} at {'the median of its keys' if median else key_text(cut)}",
+                "two new shards take its place on the same nodes; requests wait a moment for them",
+            ),
+            warnings=backup_warnings(steps),
+            estimates=(*median, f"{counts.objects:,} objects; each voter copies the shard's database twice"),
+            total=counts.objects + counts.blocks,
+            unit="rows",
+            details=to_json(Details(parents=(shard,), start=start, end=end)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        if job.step_name == RESERVE:
+            await self._steps.reserve(job, await self._cut(job.arguments, details_of(job).parents[0]))
+        elif job.step_name == SWITCH:
+            await self._steps.switch(job)
+        else:
+            await self._steps.wait_for_trim(job)
+
+    async def verify(self, job: RunningJob) -> None:
+        children = await self._steps.verify(job)
+        if len(children) != 2:  # the job was paused, and others have split or merged the children
+            return job.conclude(f"Shard {details_of(job).parents[0]} was split, and its halves have changed since.")
+        span = self._steps.meta.view.topology().shard_map.span_of(children[-1])
+        at = "" if span is None else f" at {key_text(span[0])}"
+        return job.conclude(
+            f"Shard {details_of(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."
+        )
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves it to `Resharder`, which calls the split off unless the shard has closed, and else finishes it."""
+
+    async def _cut(self, arguments: Mapping[str, str], shard: GroupId) -> bytes:
+        if AT in arguments:
+            return _shard_key(arguments[AT])
+        median = await self._steps.meta.read_group(shard, FindMedian(), deadline=self._steps.soon())
+        if not median.key:
+            raise InvalidArgument(
+                "shard.nothing_to_split",
+                f"shard {shard} has {'one key' if median.keys else 'no objects'}, so there are no halves",
+                hint="to split it ahead of its objects, say where: --at BUCKET/KEY",
+            )
+        return median.key
+
+
+def _shard_key(text: str) -> bytes:
+    try:
+        key = bytes.fromhex(text)
+        fits = bool(key.decode()) and len(key) <= BUCKET_NAME_BYTES_MAX + 1 + KEY_BYTES_MAX
+    except ValueError:
+        key, fits = b"", False
+    if not fits:
+        raise InvalidArgument("shard.arguments", f"{AT} is a bucket, a NUL and a key, in UTF-8 and then in hex")
+    return key

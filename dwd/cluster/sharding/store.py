@@ -1,0 +1,72 @@
+"""Stores the balancer's decisions, budget and seasonal loads in the control group, so that they outlast a leader."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Mapping
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.cluster.sharding.core.budget import ChangeBudget
+from dwd.cluster.sharding.core.decisions import DecisionRow
+from dwd.cluster.sharding.core.forecast import Seasons
+from dwd.cluster.sharding.core.watch import Watch
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import Records, numbered
+
+DECISIONS_KEPT = 500
+SAVE_SECONDS = 3_600.0
+SAVES_AT_ONCE = 32
+_LEDGER, _SEASONS, _ONE = "shard.ledger", "shard.seasons", "day"
+
+
+class BalancerStore:
+    """Every call raises whatever `Records` raises. Only the control group's leader writes."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._decisions = Records("shard.decision", DecisionRow, meta=meta, clock=clock)
+        self._ledgers = Records(_LEDGER, ChangeBudget, meta=meta, clock=clock)
+        self._seasons = Records(_SEASONS, Seasons, meta=meta, clock=clock)
+        self._saved: dict[GroupId, float] = {}
+
+    async def note(self, row: DecisionRow) -> None:
+        """Keeps a decision under control's log index, which no wrong clock can put out of order."""
+        await self._decisions.put(numbered(self._meta.position(CONTROL_GROUP)), row)
+        await self._decisions.trim(DECISIONS_KEPT)
+
+    async def decisions(self, shard: int, limit: int) -> list[DecisionRow]:
+        """Returns the last decisions about a shard, or about all for 0. The newest comes last."""
+        found = [kept.value async for kept in self._decisions.each() if shard in {0, kept.value.shard}]
+        return list(deque(found, maxlen=limit))
+
+    async def ledger(self) -> tuple[ChangeBudget, int]:
+        """Returns the change budget and its revision."""
+        kept = await self._ledgers.find(_ONE)
+        return (kept.value, kept.revision) if kept else (ChangeBudget(), ABSENT)
+
+    async def charge(self, ledger: ChangeBudget, revision: int) -> None:
+        """Raises Conflict where another leader has charged since that revision."""
+        await self._ledgers.put(_ONE, ledger, expected=revision)
+
+    async def seasons(self) -> dict[GroupId, Seasons]:
+        """Returns the seasons that earlier leaders saved."""
+        found = {}
+        if self._meta.view.has_records(_SEASONS):
+            found = {GroupId(int(kept.name)): kept.value async for kept in self._seasons.each()}
+        self._saved = dict.fromkeys(found, self._clock.monotonic())
+        return found
+
+    async def save_seasons(self, watches: Mapping[GroupId, Watch]) -> None:
+        """Saves a few of those that are due, the longest unsaved first, and removes those of shards that are gone."""
+        now = self._clock.monotonic()
+        shaped = (group for group, watch in watches.items() if watch.forecaster.seasons.have_shape)
+        for saved, group in sorted((self._saved.get(group, -math.inf), group) for group in shaped)[:SAVES_AT_ONCE]:
+            if now - saved >= SAVE_SECONDS:
+                await self._seasons.put(numbered(group), watches[group].forecaster.seasons)
+                self._saved[group] = now
+        for group in sorted(self._saved.keys() - watches.keys())[:SAVES_AT_ONCE]:
+            await self._seasons.remove(numbered(group))
+            del self._saved[group]

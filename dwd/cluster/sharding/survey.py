@@ -1,0 +1,61 @@
+"""Asks the nodes about their shards, and puts the answers together."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from typing import Protocol
+
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, NodeId
+from dwd.cluster.sharding.core.facts import Report, ShardFacts, combined
+from dwd.cluster.sharding.core.keys import KeyLoad, summed
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.jobs.ports import JobView
+
+ASKED_AT_ONCE = 32
+
+
+class Reporters(Protocol):
+    """The `Gauges` of every node. A call ends within seconds, and raises what calls raise."""
+
+    async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]: ...
+
+
+class ShardSurvey:
+    """Nodes that are down or do not answer are left out. It raises Unavailable without a copy of control."""
+
+    def __init__(self, view: JobView, reporters: Reporters) -> None:
+        self._view, self._reporters = view, reporters
+
+    async def shards(self) -> tuple[ShardFacts, ...]:
+        """Returns all shards in the order of keys."""
+        reports = await self._ask(None, (), keys=False)
+        return combined(self._view.topology().shard_map.ranges, reports)
+
+    async def shard(self, group: int, *, among: Collection[NodeId] | None = None) -> ShardFacts:
+        """Returns one shard, as these nodes or all of them see it. Raises NotFound."""
+        reports = await self._ask(among, (GroupId(group),), keys=False)
+        shard_map = self._view.topology().shard_map
+        shard_map.require(GroupId(group))
+        return next(shard for shard in combined(shard_map.ranges, reports) if shard.group == group)
+
+    async def keys(self, shard: ShardFacts) -> KeyLoad:
+        """Returns the load of a shard's keys, from its members alone."""
+        members = [member.node for member in shard.members.members]
+        reports = await self._ask(members or None, (shard.group,), keys=True)
+        return summed([report.keys for report in reports if report.keys])
+
+    async def _ask(self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool) -> list[Report]:
+        up = {row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP}
+        asked = sorted(up if among is None else up.intersection(among))
+        nodes, reports = iter(asked), list[Report]()
+
+        async def ask() -> None:
+            for node in nodes:
+                with suppress(DwError):
+                    reports.extend(await self._reporters.tell(node, groups, keys=keys))
+
+        await asyncio.gather(*(ask() for _ in range(min(len(asked), ASKED_AT_ONCE))))
+        return reports

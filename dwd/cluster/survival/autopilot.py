@@ -1,0 +1,118 @@
+"""Removes nodes that stay dead, by the job that an operator would start, and never by force.
+
+Invariants: at most one removal runs at a time, and its plan refuses whatever breaks a survival goal or what a profile
+promises. A removal that an operator cancelled, or that failed, is not started again until the node has been up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.units import format_time
+from dwd.cluster.decommission.remove import RemoveKind
+from dwd.cluster.survival.core.dead import GRACE, DeadNode, dead_nodes
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.job_rows import arguments_of
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.events import record
+from dwd.meta.jobs.ports import JobMeta
+from dwd.meta.jobs.store import JobStore
+from dwd.runtime.worker import Progress
+
+ASKER = "autopilot"
+SETTLE_SECONDS = 300.0
+"""A new leader of control waits this long, or the grace if that is less: after a power cut the others are coming too.
+It waits as long after a refusal, since every plan asks all nodes.
+"""
+CALL_SECONDS = 20.0
+REMOVALS_READ = 100
+PLANNED_MAX = 3
+"""Only the nodes that have been dead longest get a plan."""
+
+
+class Autopilot:
+    """Worker "survival.autopilot", on the leader of control. While no node is due it reads only memory."""
+
+    name = "survival.autopilot"
+    idle_seconds = 5.0
+
+    def __init__(self, *, meta: JobMeta, jobs: JobStore, clock: Clock, now_ms: Callable[[], int]) -> None:
+        """`now_ms` is the time of the log. A leader whose own clock jumps a day ahead leads on for a moment."""
+        self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
+        self._waiting_since: float | None = None
+
+    async def review(self) -> list[DeadNode]:
+        """Returns the nodes that are down, with what keeps each from being removed now. Raises what planning raises."""
+        found = self._dead()
+        due = [one.row for one in found if not one.waits_for]
+        objections = {row.node: await self._objection(row) for row in due[:PLANNED_MAX]}
+        later = "nodes that have been dead longer come first"
+        return [one if one.waits_for else replace(one, waits_for=objections.get(one.row.node, later)) for one in found]
+
+    async def work(self) -> Progress:
+        now = self._clock.monotonic()
+        if not self._meta.leads(CONTROL_GROUP):
+            self._waiting_since = None
+            return Progress.IDLE
+        if self._waiting_since is None:
+            self._waiting_since = now
+        settled = now - self._waiting_since >= min(SETTLE_SECONDS, GRACE.of(self._meta.view.topology()))
+        due = [one.row for one in self._dead() if not one.waits_for] if settled else []
+        for row in due[:PLANNED_MAX]:
+            self._waiting_since = now
+            if objection := await self._objection(row):
+                await self._tell("autopilot.refused", row, f"Autopilot leaves {row.name} alone: {objection}")
+            else:
+                await self._remove(row)
+                break
+        return Progress.IDLE
+
+    def _dead(self) -> list[DeadNode]:
+        return dead_nodes(self._meta.view.topology(), self._jobs.live(), self._now_ms())
+
+    async def _objection(self, row: NodeRow) -> str:
+        arguments = {"node": row.name}
+        page = await self._jobs.page(over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._soon())
+        for job in page.jobs:
+            if job.over and job.arguments == arguments_of(arguments) and job.created > row.liveness_since:
+                return f"its removal was {job.state.name.lower()} (job {job_name(job.job)}), so it is left to operators"
+        try:
+            await self._jobs.plan(RemoveKind.name, arguments, force=False)
+        except (SafetyRefused, Conflict) as refusal:
+            return refusal.message
+        return ""
+
+    async def _remove(self, row: NodeRow) -> None:
+        """Planning took time, in which the node may have come back or an operator may have spoken."""
+        topology = await self._meta.read(GetTopology(), deadline=self._soon())
+        still = dead_nodes(topology, self._jobs.live(), self._now_ms())
+        if any(one.row == row and not one.waits_for for one in still):
+            since = format_time(stamp_ms(row.liveness_since))
+            await self._tell(
+                "autopilot.decided", row, f"Autopilot removes {row.name}, which has been down since {since}"
+            )
+            await self._jobs.start(
+                RemoveKind.name, {"node": row.name}, agreed="", force=False, asked_by=ASKER, deadline=self._soon()
+            )
+
+    async def _tell(self, kind: str, row: NodeRow, text: str) -> None:
+        about = subjects.node(row.name)
+        event = RecordEvent(
+            kind=kind,
+            text=text,
+            about=(about,),
+            causes=(Cause(about=about, kinds=("node.down",)),),
+            severity=Severity.WARNING,
+            by=ASKER,
+            key=f"{kind}/{row.node:x}/{row.liveness_since}",
+        )
+        await record(self._meta, event, deadline=self._soon())
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

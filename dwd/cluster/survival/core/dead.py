@@ -1,0 +1,79 @@
+"""Decides which dead nodes autopilot may ask to have removed. The plan of the removal then has the last word."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from dwd.base.ids import job_name, stamp_ms
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import SWITCH, Duration
+from dwd.base.units import DAY_SECONDS, format_time
+from dwd.meta.core.absences import FAILOVER_JOBS, AbsenceKind, absences
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
+
+NODES_MIN = 3
+"""Fewer nodes have one voter, whose loss stops the cluster."""
+OUTAGE_SHARE = 3
+"""Where several nodes are down, and they are one in so many, it is taken for an outage that will pass."""
+MOVING = ("node.", "device.", FAILOVER_JOBS)
+"""Kinds of jobs beside which autopilot starts nothing."""
+
+AUTOPILOT: Setting[bool] = Setting(
+    name="autopilot.enabled",
+    kind=SWITCH,
+    default=False,
+    affects="Nodes that stay down for autopilot.grace are removed for good, one at a time. None is removed where that "
+    "would break a survival goal or what a profile promises.",
+    danger=lambda values: "A node that autopilot removes never comes back as itself." if values[AUTOPILOT] else "",
+    portable=False,
+)
+GRACE = Setting(
+    name="autopilot.grace",
+    kind=Duration(least=10, most=90 * DAY_SECONDS),
+    default=DAY_SECONDS,
+    affects="Autopilot removes a node that has been down this long. The time begins anew when its maintenance ends.",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeadNode:
+    """`waits_for` says why the node is not removed now; it is empty where nothing speaks against it."""
+
+    row: NodeRow
+    due_ms: int
+    waits_for: str
+
+
+def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[DeadNode]:
+    """Returns the nodes that are down, in the order in which their grace ends."""
+    down = [row for row in topology.nodes if row.liveness is Liveness.DOWN]
+    maintenance, failovers = (absences(topology, kind) for kind in (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER))
+    for_all, found = _holds_all(topology, down, live), []
+    for row in down:
+        spared_ms = (maintenance[row.node].until_ms or 0) if row.node in maintenance else 0
+        due_ms = max(stamp_ms(row.liveness_since), spared_ms) + 1000 * GRACE.of(topology)
+        if not AUTOPILOT.of(topology):
+            waits_for = "autopilot is off"
+        elif row.node in failovers:
+            waits_for = "it is failed over, and expected back"
+        elif now_ms < spared_ms:
+            waits_for = f"it is in maintenance until {format_time(spared_ms)}"
+        elif now_ms < due_ms:
+            waits_for = f"its grace ends at {format_time(due_ms)}"
+        else:
+            waits_for = for_all
+        found.append(DeadNode(row=row, due_ms=due_ms, waits_for=waits_for))
+    return sorted(found, key=lambda one: (one.due_ms, one.row.node))
+
+
+def _holds_all(topology: Topology, down: Sequence[NodeRow], live: Sequence[JobRow]) -> str:
+    if job := next((job for job in live if job.kind.startswith(MOVING)), None):
+        return f"{job.kind} is under way: job {job_name(job.job)}"
+    if len(down) > 1 and OUTAGE_SHARE * len(down) >= len(topology.nodes):
+        return f"{len(down)} of {len(topology.nodes)} nodes are down, which looks like an outage"
+    if sum(row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP for row in topology.nodes) < NODES_MIN:
+        return f"fewer than {NODES_MIN} working nodes would be left"
+    return ""

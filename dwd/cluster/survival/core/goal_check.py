@@ -1,0 +1,63 @@
+"""Checks a survival goal when it is set, using only this node's copy of the control group.
+
+The check assumes the desired voters, with every node up. So neither a failed node nor a membership change in progress
+affects whether a goal is accepted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.topology import DeviceView
+from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.membership import pin_of, wanted
+from dwd.raft.core.types import Configuration, Member, MemberRole
+
+_UNPINNED = GroupId(-1)
+"""No operator can have pinned this group. All groups that are not pinned are spread as it would be."""
+
+
+def require_achievable(
+    aims: Sequence[BucketGoal], topology: Topology, devices: Iterable[DeviceView], layout: Layout | None
+) -> None:
+    """Raises SafetyRefused unless every bucket could keep its goal for new objects."""
+    whole = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
+    usual = _aimed_at(whole, _UNPINNED)
+    groups = (
+        replace(usual, group=group) if pin_of(whole, group) is None else _aimed_at(whole, group)
+        for group in {CONTROL_GROUP, *(group for aim in aims for group in aim.shards)}
+    )
+    judge = GoalChecker(
+        SurvivalSnapshot(
+            topology=whole,
+            devices=tuple(devices),
+            layout=layout,
+            in_use=(),
+            groups=tuple(groups),
+            spaces={},
+            stock=BlockCounts(),
+            now_ms=0,
+        )
+    )
+    for aim in aims:
+        if obstacle := judge.obstacle(aim):
+            whose = f"bucket {aim.bucket}" if aim.bucket else "new buckets"
+            message = f"{whose} could not survive the loss of a {aim.policy.goal}: {obstacle.reason}"
+            raise SafetyRefused("survival.cannot_be_kept", message, hint=obstacle.remedy)
+
+
+def _aimed_at(topology: Topology, group: GroupId) -> GroupFacts:
+    aim = wanted(topology, group, Configuration(members=()))
+    members = tuple(
+        Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)
+        for place, node in enumerate(aim.voting, 1)
+    )
+    return GroupFacts(group=group, leader=NodeId(0), configuration=Configuration(members=members), working=frozenset())

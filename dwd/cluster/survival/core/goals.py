@@ -1,0 +1,128 @@
+"""Judges whether a bucket's survival goal is kept.
+
+    not kept   one domain could not be lost even if everything that is down came back
+    at risk    it could once all is back and repaired, but not now
+    kept       any one domain may be lost now
+
+Data and metadata both count: an object is of no use without the quorum of its shard and of control.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.policy import AUTO, Goal, Policy
+from dwd.base.units import counted
+from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.policies import choice_on
+from dwd.cluster.decommission.core.facts import group_name
+from dwd.cluster.survival.core.loss_analysis import LossAnalysis
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
+
+
+class GoalState(StrEnum):
+    KEPT = "kept"
+    AT_RISK = "at risk"
+    NOT_KEPT = "not kept"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BucketGoal:
+    """A bucket whose policy has a survival goal. `shards` store its keys."""
+
+    bucket: str
+    policy: Policy
+    shards: tuple[GroupId, ...]
+    stock: BlockCounts = field(default_factory=BlockCounts)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GoalStatus:
+    state: GoalState
+    reason: str
+    remedy: str = ""
+
+
+class GoalChecker:
+    """Checks any number of buckets against one snapshot."""
+
+    def __init__(self, picture: SurvivalSnapshot) -> None:
+        self._snapshot = picture
+        self._now, self._mended = LossAnalysis(picture), LossAnalysis(picture, mended=True)
+        self._fatal: dict[tuple[LossAnalysis, Goal], Mapping[GroupId, Hashable]] = {}
+        self._written: dict[Policy, Profile] = {}
+
+    def judge(self, aim: BucketGoal) -> GoalStatus:
+        kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} may be lost")
+        return self.obstacle(aim) or self._stored_otherwise(aim) or self._risk(aim) or kept
+
+    def obstacle(self, aim: BucketGoal) -> GoalStatus | None:
+        """Returns why the goal cannot be kept for new objects on this cluster, if it cannot."""
+        layout, goal = self._snapshot.layout, aim.policy.goal
+        if layout is None:
+            return _not_kept("the cluster has no devices yet", "add a device")
+        more = f"add {goal}s" if goal in {Goal.DEVICE, Goal.NODE} else f"add nodes in more {goal}s"
+        if reason := self._quorum(self._mended, aim):
+            return _not_kept(reason, f"{more}: a quorum needs three")
+        if aim.policy not in self._written:
+            choice = choice_on(aim.policy, layout, self._snapshot.topology)
+            self._written[aim.policy] = choice.meanwhile or choice.profile
+        written = self._written[aim.policy]
+        domain = self._mended.fatal_to_blocks(goal, written, (layout,))
+        if domain is None:
+            return None
+        other = (
+            ""
+            if aim.policy.profile in {"", AUTO} or not aim.bucket
+            else f", or `dwctl bucket set-profile {aim.bucket} auto`"
+        )
+        return _not_kept(
+            f"the profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other
+        )
+
+    def _stored_otherwise(self, aim: BucketGoal) -> GoalStatus | None:
+        goal, layouts = aim.policy.goal, (self._snapshot.layout,) if self._snapshot.layout else ()
+        for scheme, blocks in aim.stock.blocks.items():
+            if (domain := self._mended.fatal_to_blocks(goal, scheme, layouts)) is not None:
+                return _not_kept(
+                    f"{counted(blocks, 'block')} of {scheme.scheme} would not survive the loss of "
+                    f"{self._now.named(goal, domain)}",
+                    f"store them anew: `dwctl bucket set-profile {aim.bucket} {aim.policy.profile or AUTO}`",
+                )
+        return None
+
+    def _risk(self, aim: BucketGoal) -> GoalStatus | None:
+        goal, now = aim.policy.goal, self._now.now()
+        down = "bring back what is down: `dwctl topology tree`"
+        if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
+            return _at_risk("its metadata has no quorum now", down)
+        if reason := self._quorum(self._now, aim):
+            return _at_risk(reason, down)
+        for scheme in aim.stock.blocks:
+            if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.in_use)) is not None:
+                reason = f"blocks of {scheme.scheme} could not be read without {self._now.named(goal, domain)}"
+                moving = len(self._now.devices) == len(self._mended.devices)
+                return _at_risk(reason, "wait until blocks have moved: `dwctl heal status`" if moving else down)
+        doubts = aim.stock.doubts()
+        return _at_risk("; ".join(doubts), "see `dwctl heal status`") if doubts else None
+
+    def _quorum(self, outlook: LossAnalysis, aim: BucketGoal) -> str:
+        goal = aim.policy.goal
+        if (outlook, goal) not in self._fatal:
+            self._fatal[outlook, goal] = outlook.fatal_to_groups(goal)
+        fatal = self._fatal[outlook, goal]
+        for group in (CONTROL_GROUP, *aim.shards):
+            if group in fatal:
+                return f"{group_name(group)} would have no quorum without {outlook.named(goal, fatal[group])}"
+        return ""
+
+
+def _not_kept(reason: str, remedy: str) -> GoalStatus:
+    return GoalStatus(state=GoalState.NOT_KEPT, reason=reason, remedy=remedy)
+
+
+def _at_risk(reason: str, remedy: str) -> GoalStatus:
+    return GoalStatus(state=GoalState.AT_RISK, reason=reason, remedy=remedy)

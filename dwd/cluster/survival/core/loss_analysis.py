@@ -1,0 +1,151 @@
+"""Computes the cost of one more loss, for all failure domains at once.
+
+It takes one pass over the partitions for each level and width, and one over the groups for each level. So the work does
+not grow with the number of domains queried.
+
+Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.doubts` reports those that are not.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.ids import GroupId, LayoutEpoch, NodeId
+from dwd.base.policy import Goal
+from dwd.blocks.placement.core.layout import Layout
+from dwd.blocks.placement.core.losses import FragmentLosses, domains_by_device, fragment_losses
+from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.topology import DeviceHealth
+from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.decommission.core.goals import node_domain
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.meta.core.control.rows import Liveness
+from dwd.raft.core.types import MemberRole
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cost:
+    """What would be left after a loss.
+
+    `fragments_spare` is how many more fragments the worst block could lose, and `votes_spare` how many more voters the
+    worst group could. Each is negative where that is too late, and None where there is no block or no group.
+    """
+
+    fragments_spare: int | None
+    unreadable: tuple[str, ...]
+    """The schemes of which some blocks could not be read."""
+    votes_spare: int | None
+    stopped: tuple[GroupId, ...]
+    """The groups without a quorum."""
+
+
+@dataclass(slots=True, kw_only=True)
+class _Votes:
+    """By domain: the fewest votes that a group with a voter there would have to spare, and the groups that stop."""
+
+    spare: dict[Hashable, int] = field(default_factory=dict)
+    stopped: dict[Hashable, list[GroupId]] = field(default_factory=dict)
+
+
+class LossAnalysis:
+    """Analyzes one snapshot, and caches each result.
+
+    The nodes in `without` are assumed down. With `mended`, all that is down and not given up is assumed to be back.
+    """
+
+    def __init__(self, picture: SurvivalSnapshot, *, without: Collection[NodeId] = (), mended: bool = False) -> None:
+        self.picture = picture
+        self._rows = {row.node: row for row in picture.topology.nodes}
+        works = {DeviceHealth.UP, DeviceHealth.DOWN} if mended else {DeviceHealth.UP}
+        heard = (view for view in picture.devices if mended or view.device in picture.spaces)
+        self.devices = [view for view in heard if view.health in works and view.node not in without]
+        """The devices that can be read. A silent one does not count, for control notes a death late or not at all."""
+        self.nodes = {
+            n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
+        }
+        """The nodes that run."""
+        self._working = [
+            (group, (group.voters if mended else group.voters & group.working) & self.nodes) for group in picture.groups
+        ]
+        self._spare = {group.group: _votes_spare(group, working) for group, working in self._working}
+        self._least = min(self._spare.values(), default=None)
+        self._stopped = tuple(group for group, spare in self._spare.items() if spare < 0)
+        self._takings: dict[tuple[LayoutEpoch, int, Goal], FragmentLosses] = {}
+        self._votes: dict[Goal, _Votes] = {}
+
+    def now(self) -> Cost:
+        """Returns how things stand before any further loss."""
+        return self.cost(Goal.ZONE, None)
+
+    def cost(self, level: Goal, domain: Hashable) -> Cost:
+        """Returns what the loss of that domain would leave. Metadata lies on no device, so a device costs no vote."""
+        spares = {
+            scheme.scheme: scheme.parity - max(found.then.get(domain, found.now) for found in every)
+            for scheme in self.picture.stock.blocks
+            if (every := [self._taken(layout, scheme, level) for layout in self.picture.in_use])
+        }
+        votes = self._votes_at(level)
+        return Cost(
+            fragments_spare=min(spares.values(), default=None),
+            unreadable=tuple(scheme for scheme, spare in spares.items() if spare < 0),
+            votes_spare=None if self._least is None else min(self._least, votes.spare.get(domain, self._least)),
+            stopped=(*self._stopped, *votes.stopped.get(domain, ())),
+        )
+
+    def fatal_to_blocks(self, level: Goal, scheme: Profile, layouts: Iterable[Layout]) -> Hashable | None:
+        """Returns a domain without which some block of the scheme could not be read, if there is one."""
+        for layout in layouts:
+            found = self._taken(layout, scheme, level)
+            for domain, gone in found.then.items():
+                if gone > scheme.parity:
+                    return domain
+        return None
+
+    def fatal_to_groups(self, level: Goal) -> Mapping[GroupId, Hashable]:
+        """Returns the groups that have a quorum now and would lose it with one domain, each with such a domain."""
+        return {group: domain for domain, groups in self._votes_at(level).stopped.items() for group in groups}
+
+    def named(self, level: Goal, domain: Hashable) -> str:
+        """Returns a domain's display name."""
+        if isinstance(domain, tuple):
+            zone, rack = domain
+            return f"rack {rack}" if rack else f"the unnamed rack of {self.named(Goal.ZONE, zone)}"
+        if isinstance(domain, int):
+            row = self._rows.get(NodeId(domain)) if level is Goal.NODE else None
+            return f"{level} {row.name if row else format(domain, '016x')}"
+        return f"zone {domain}" if str(domain) else "the unnamed zone"
+
+    def _taken(self, layout: Layout, scheme: Profile, level: Goal) -> FragmentLosses:
+        key = (layout.epoch, scheme.fragments, level)
+        if key not in self._takings:
+            self._takings[key] = fragment_losses(layout, scheme.fragments, domains_by_device(self.devices, level))
+        return self._takings[key]
+
+    def _votes_at(self, level: Goal) -> _Votes:
+        if level not in self._votes:
+            self._votes[level] = _Votes() if level is Goal.DEVICE else self._count_votes(level)
+        return self._votes[level]
+
+    def _count_votes(self, level: Goal) -> _Votes:
+        found = _Votes()
+        domains = {node: node_domain(row, level) for node, row in self._rows.items()}
+        for group, working in self._working:
+            now, holding = self._spare[group.group], {domains[node] for node in _holders(group, working)}
+            for domain, votes in Counter(domains[node] for node in working).items():
+                spare = min(now - votes, -1) if holding == {domain} else now - votes
+                found.spare[domain] = min(spare, found.spare.get(domain, spare))
+                if spare < 0 <= now:
+                    found.stopped.setdefault(domain, []).append(group.group)
+        return found
+
+
+def _votes_spare(group: GroupFacts, working: Collection[NodeId]) -> int:
+    """Witnesses alone may be a quorum, but they serve nothing."""
+    spare = len(working) - (len(group.voters) // 2 + 1)
+    return spare if _holders(group, working) else min(spare, -1)
+
+
+def _holders(group: GroupFacts, working: Collection[NodeId]) -> list[NodeId]:
+    return [one.node for one in group.configuration.members if one.role is MemberRole.VOTER and one.node in working]

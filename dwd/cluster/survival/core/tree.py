@@ -1,0 +1,137 @@
+"""The tree region > zone > rack > node > device, with the health, the fill and the cost of losing each domain."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import TypeVar
+
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.policy import Goal
+from dwd.base.units import natural
+from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.meta.core.absences import Absence, AbsenceKind, absences
+from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeRow, NodeStanding
+
+T = TypeVar("T")
+
+LEVELS = ("region", "zone", "rack", "node", "device")
+UP, DEGRADED, UNREACHABLE, DOWN = "up", "degraded", "unreachable", "down"
+_GONE = frozenset({DeviceState.LOST, DeviceState.RETIRED})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Branch:
+    """One domain. Its bytes are those of the devices that told theirs; the reserve counts as used."""
+
+    level: str
+    name: str
+    health: str
+    notes: tuple[str, ...] = ()
+    """What operators have said of it: "draining", "maintenance", "failed over"."""
+    used_bytes: int
+    total_bytes: int
+    cost: Cost
+    children: tuple[Branch, ...] = ()
+
+    def walk(self, depth: int = 0) -> Iterator[tuple[int, Branch]]:
+        """Yields this branch and then all below it, each with its depth."""
+        yield depth, self
+        for child in self.children:
+            yield from child.walk(depth + 1)
+
+
+def tree_of(picture: SurvivalSnapshot) -> Branch:
+    """Returns the region. A zone in which no node names a rack has its nodes as children."""
+    topology = picture.topology
+    grower = _Grower(picture)
+    zones = [grower.zone(name, rows) for name, rows in _grouped(topology.nodes, lambda row: row.domain.zone)]
+    cluster = topology.cluster.name if topology.cluster else ""
+    name = next((row.domain.region for row in topology.nodes if row.domain.region), cluster)
+    return _parent("region", name, zones, LossAnalysis(picture, without={row.node for row in topology.nodes}).now())
+
+
+def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, now_ms: int) -> tuple[str, ...]:
+    return (
+        *(() if row.standing is NodeStanding.ACTIVE else (row.standing.name.lower(),)),
+        *(("failed over",) if failover else ()),
+        *(("maintenance",) if maintenance and maintenance.holds(now_ms) else ()),
+    )
+
+
+class _Grower:
+    def __init__(self, picture: SurvivalSnapshot) -> None:
+        self._snapshot, self._analysis = picture, LossAnalysis(picture)
+        self._maintenance = absences(picture.topology, AbsenceKind.MAINTENANCE)
+        self._failovers = absences(picture.topology, AbsenceKind.FAILOVER)
+        self._devices: dict[NodeId, list[DeviceRow]] = {}
+        for row in picture.topology.devices:
+            if row.state not in _GONE:
+                self._devices.setdefault(row.node, []).append(row)
+
+    def zone(self, name: str, rows: Sequence[NodeRow]) -> Branch:
+        racks = _grouped(rows, lambda row: row.domain.rack)
+        if any(rack for rack, _ in racks):
+            children = [
+                _parent("rack", rack, self._nodes(held), self._analysis.cost(Goal.RACK, (name, rack)))
+                for rack, held in racks
+            ]
+        else:
+            children = self._nodes(rows)
+        return _parent("zone", name, children, self._analysis.cost(Goal.ZONE, name))
+
+    def _nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
+        return [self._node(row) for row in sorted(rows, key=lambda row: natural(row.name))]
+
+    def _node(self, row: NodeRow) -> Branch:
+        devices = [self._device(one, row) for one in self._devices.get(row.node, ())]
+        healths = {one.health for one in devices}
+        alive = UP if healths <= {UP} else UNREACHABLE if healths == {UNREACHABLE} else DEGRADED
+        return Branch(
+            level="node",
+            name=row.name,
+            health=DOWN if row.liveness is Liveness.DOWN else alive,
+            notes=_notes(row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms),
+            used_bytes=sum(one.used_bytes for one in devices),
+            total_bytes=sum(one.total_bytes for one in devices),
+            cost=self._analysis.cost(Goal.NODE, row.node),
+            children=tuple(devices),
+        )
+
+    def _device(self, row: DeviceRow, node: NodeRow) -> Branch:
+        space = self._snapshot.spaces.get(row.device)
+        down = node.liveness is Liveness.DOWN or row.state is DeviceState.FAILED
+        alive = UNREACHABLE if space is None else DEGRADED if row.state is DeviceState.READ_ONLY else UP
+        notes = ("draining",) if row.draining else () if row.state is DeviceState.ACTIVE else (row.state.name.lower(),)
+        return Branch(
+            level="device",
+            name=hex_id(row.device),
+            health=DOWN if down else alive,
+            notes=notes,
+            used_bytes=space.total - space.free if space else 0,
+            total_bytes=space.total if space else 0,
+            cost=self._analysis.cost(Goal.DEVICE, row.device),
+        )
+
+
+def _parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Branch:
+    """It has the health and the notes that all its children share."""
+    healths = {child.health for child in children}
+    return Branch(
+        level=level,
+        name=name,
+        health=healths.pop() if len(healths) == 1 else DEGRADED,
+        notes=tuple(note for one in children[:1] for note in one.notes if all(note in c.notes for c in children)),
+        used_bytes=sum(child.used_bytes for child in children),
+        total_bytes=sum(child.total_bytes for child in children),
+        cost=cost,
+        children=tuple(children),
+    )
+
+
+def _grouped(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, list[T]]]:
+    found: dict[str, list[T]] = {}
+    for thing in things:
+        found.setdefault(name(thing), []).append(thing)
+    return sorted(found.items(), key=lambda one: natural(one[0]))

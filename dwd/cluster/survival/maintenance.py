@@ -1,0 +1,100 @@
+"""Begins and ends the maintenance of nodes, and clears away the notices that have run out.
+
+A maintenance ends by the clock alone: nothing has to run for that. Its notice stays for as long as the node is down,
+because the grace of autopilot is counted from its end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absences, announcement, check_reason
+from dwd.meta.core.control.events.commands import Cause, RecordEvent
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.rows import Liveness, NodeRow
+from dwd.meta.events import record
+from dwd.meta.jobs.ports import JobMeta
+from dwd.runtime.worker import Progress
+
+SECONDS_MAX = 7 * DAY_SECONDS
+CALL_SECONDS = 10.0
+BEGAN, ENDED = "maintenance.began", "maintenance.ended"
+
+
+class Maintenance:
+    """Worker "survival.maintenance", on the leader of control. Its calls raise what proposing raises."""
+
+    name = "survival.maintenance"
+    idle_seconds = 5.0
+
+    def __init__(self, meta: JobMeta, clock: Clock, *, now_ms: Callable[[], int]) -> None:
+        """`now_ms` is the time of the log, so that a clock that jumps clears nothing away."""
+        self._meta, self._clock, self._now_ms = meta, clock, now_ms
+        self._told: set[Absence] = set()
+        """The absences that have run out, and whose end is in the history."""
+
+    async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
+        """Replaces any maintenance that the nodes are in. Raises InvalidArgument."""
+        if not 0 < seconds <= SECONDS_MAX:
+            raise InvalidArgument(
+                "node.maintenance_time",
+                "a maintenance lasts from 1 second to 7 days",
+                hint="drain a node that will be away for longer: `dwctl node drain NODE`",
+            )
+        notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
+        for row in nodes:
+            await self._meta.control(announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._soon())
+            text = f"{row.name} is in maintenance for {format_duration(seconds)}{reason and ': '}{reason}"
+            event = RecordEvent(kind=BEGAN, text=text, about=(subjects.node(row.name),), by=by)
+            await record(self._meta, event, deadline=self._soon())
+
+    async def end(self, nodes: Sequence[NodeRow], *, by: str) -> None:
+        """Lets the maintenance of those nodes that are in one run out now."""
+        topology = await self._meta.read(GetTopology(), deadline=self._soon())
+        notice = Notice(seconds=0, by=by, asked_ms=self._now_ms())
+        present = absences(topology, AbsenceKind.MAINTENANCE)
+        for row in nodes:
+            if row.node in present and present[row.node].notice.seconds:
+                await self._meta.control(announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._soon())
+
+    async def work(self) -> Progress:
+        if not self._meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        topology, now_ms = self._meta.view.topology(), self._now_ms()
+        every = [one for kind in AbsenceKind for one in absences(topology, kind).values()]
+        self._told.intersection_update(every)
+        for absence in every:
+            row = topology.node(absence.node)
+            if row is not None and absence.holds(now_ms):
+                continue
+            if row is not None and absence.kind is AbsenceKind.MAINTENANCE:
+                await self._tell_end(absence, row)
+                if row.liveness is Liveness.DOWN:
+                    continue
+            with suppress(Conflict):  # an operator has renewed it
+                await self._meta.control(absence.withdrawal(), deadline=self._soon())
+        return Progress.IDLE
+
+    async def _tell_end(self, absence: Absence, row: NodeRow) -> None:
+        if absence in self._told:
+            return
+        ran_out, about = bool(absence.notice.seconds), subjects.node(row.name)
+        event = RecordEvent(
+            kind=ENDED,
+            text=f"The maintenance of {row.name} {'ran out' if ran_out else 'was ended'}",
+            about=(about,),
+            causes=(Cause(about=about, kinds=(BEGAN,)),),
+            by="" if ran_out else absence.notice.by,
+            key=f"maintenance/{row.node:x}/{absence.since_ms}",
+        )
+        await record(self._meta, event, deadline=self._soon())
+        self._told.add(absence)
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

@@ -1,9 +1,0 @@
-"""Provides the hook through which a caller throttles or cancels an evaluation."""
-
-from __future__ import annotations
-
-from collections.abc import Callable
-from contextvars import ContextVar
-
-BREATH = ContextVar[Callable[[], None]]("breath", default=lambda: None)
-"""An evaluation calls this about once a millisecond."""

@@ -1,0 +1,5 @@
+"""What plugs into the storage system: one folder for each feature, with one `feature.py` that declares it.
+
+A call enters at a feature's `api`. Its `wiring` builds workers and jobs from a `context.FeatureContext`.
+`dwd.node.features` lists the features of a node.
+"""

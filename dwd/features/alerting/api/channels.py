@@ -1,0 +1,157 @@
+"""The AlertChannels service: adds, shows, removes and tests the channels of alerts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.remotes import check_authority
+from dwd.base import subjects
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import hex_id
+from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
+from dwd.features.alerting.channels.core.checks import checked, parse_kind, parse_severities
+from dwd.features.alerting.channels.core.notification import Delivered, Notification, Refused
+from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
+from dwd.features.alerting.channels.trial import trial_alert, try_channel
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.core.typed_matchers import checked_matchers
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.events import record
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import alert_channels_pb2 as pb
+from dwd.pb.admin.v1 import alert_channels_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        alert_channels_pb2_grpc.add_AlertChannelsServicer_to_server(self, server)
+
+    async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
+        secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
+        rules = self._context.alerts.scene().rules
+        channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
+        check_authority(channel.authority)
+        await self._store.add(channel, secrets, replace=request.replace)
+        await self._record("channel.set", channel.name, f"sends to {channel.endpoint} ({channel.kind.value})", by)
+        return _info(channel)
+
+    async def ListAlertChannels(
+        self, request: pb.ListAlertChannelsRequest, context: Context
+    ) -> pb.ListAlertChannelsReply:
+        return pb.ListAlertChannelsReply(channels=map(_info, await self._store.all()))
+
+    async def GetAlertChannel(self, request: pb.GetAlertChannelRequest, context: Context) -> pb.AlertChannel:
+        return _info(await self._store.find(request.name))
+
+    async def RemoveAlertChannel(
+        self, request: pb.RemoveAlertChannelRequest, context: Context
+    ) -> pb.RemoveAlertChannelReply:
+        await self._store.remove(request.name)
+        await self._record("channel.removed", request.name, "was removed", str(peer_of(context)))
+        return pb.RemoveAlertChannelReply()
+
+    async def TestAlertChannels(
+        self, request: pb.TestAlertChannelsRequest, context: Context
+    ) -> pb.TestAlertChannelsReply:
+        severities = parse_severities([request.severity or "info"])
+        if not severities or len(request.names) > CHANNELS_MAX:
+            message = f"a test has a severity, and at most {CHANNELS_MAX} channels"
+            raise InvalidArgument("alert.test", message, hint="the severities are info, warning and critical")
+        names = dict.fromkeys(request.names) or [channel.name for channel in await self._store.all()]
+        channels = [await self._store.open(name) for name in names]
+        topology = self._context.meta.view.topology()
+        trigger = trial_alert(
+            key=f"dwd-test-{hex_id(self._context.meta.random_id())}",
+            cluster=topology.cluster.name if topology.cluster else "",
+            severity=severities[0],
+            by=str(peer_of(context)),
+            now_unix_ms=self._context.clock.unix_ms(),
+        )
+        results = await asyncio.gather(*(self._try(*one, trigger, leave_open=request.leave_open) for one in channels))
+        node = topology.node(self._context.node)
+        return pb.TestAlertChannelsReply(results=results, node=node.name if node else "")
+
+    async def _try(
+        self, channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool
+    ) -> pb.AlertChannelTest:
+        clock = self._context.clock
+        began = clock.monotonic()
+        outcome = await try_channel(channel, secrets, trigger, leave_open=leave_open, clock=clock)
+        result = pb.AlertChannelTest(channel=channel.name, outcome="delivered", seconds=clock.monotonic() - began)
+        if isinstance(outcome, Refused):
+            result.outcome, result.reason, result.hint = "refused", outcome.reason, outcome.hint
+        elif not isinstance(outcome, Delivered):
+            result.outcome, result.reason = "failed", outcome.reason
+        return result
+
+    async def _record(self, kind: str, name: str, what: str, by: str) -> None:
+        event = RecordEvent(kind=kind, text=f"The alert channel {name} {what}", about=(subjects.channel(name),), by=by)
+        await record(self._context.meta, event, deadline=self._context.deadline())
+
+    @cached_property
+    def _store(self) -> ChannelStore:
+        return ChannelStore(meta=self._context.meta, clock=self._context.clock, ring=self._context.keyring())
+
+
+def _channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule], by: str, now_unix_ms: int) -> Channel:
+    genie, email = request.opsgenie, request.email
+    return Channel(
+        name=request.name,
+        kind=parse_kind(request.kind),
+        endpoint=request.endpoint,
+        severities=parse_severities(request.severities),
+        matchers=checked_matchers(request.matchers, rules),
+        reports=request.reports,
+        networks=tuple(request.networks),
+        authority=request.authority,
+        genie=OpsGenieOptions(
+            teams=tuple(genie.teams),
+            schedules=tuple(genie.schedules),
+            tags=tuple(genie.tags),
+            priorities=dict(genie.priorities),
+            heartbeat=genie.heartbeat,
+        ),
+        mail=Mail(sender=email.sender, recipients=tuple(email.recipients), user=email.user),
+        changed_unix_ms=now_unix_ms,
+        changed_by=by,
+    )
+
+
+def _info(channel: Channel) -> pb.AlertChannel:
+    genie, mail = channel.genie, channel.mail
+    opsgenie = pb.OpsGenieOptions(
+        teams=genie.teams,
+        schedules=genie.schedules,
+        tags=genie.tags,
+        priorities=genie.priorities,
+        heartbeat=genie.heartbeat,
+    )
+    email = pb.EmailOptions(sender=mail.sender, recipients=mail.recipients, user=mail.user)
+    return pb.AlertChannel(
+        name=channel.name,
+        kind=channel.kind.value,
+        endpoint=channel.endpoint,
+        severities=[one.name.lower() for one in channel.severities],
+        matchers=map(str, channel.matchers),
+        reports=channel.reports,
+        networks=channel.networks,
+        own_authority=bool(channel.authority),
+        opsgenie=opsgenie if genie != OpsGenieOptions() else None,
+        email=email if mail != Mail() else None,
+        changed_unix_ms=channel.changed_unix_ms,
+        changed_by=channel.changed_by,
+    )

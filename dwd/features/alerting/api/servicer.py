@@ -1,0 +1,166 @@
+"""The Alerts service. Any node changes the ledger, and the leader of control acts on it in its next round."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.leaders import from_node
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import collect
+from dwd.features.alerting.api import queries
+from dwd.features.alerting.api.messages import alert_infos, escalation_info, rule_info, silence_info
+from dwd.features.alerting.core.rule import Severity
+from dwd.features.alerting.core.typed_matchers import checked_matchers, spelled_label
+from dwd.features.alerting.engine.core import outbox, overrides, policies, silences, states
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.values import Alert, Policy, RuleOverride, Silence, Step
+from dwd.features.alerting.engine.service import AlertService, AlertSnapshot
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import alerts_pb2 as pb
+from dwd.pb.admin.v1 import alerts_pb2_grpc
+from dwd.runtime.turns import in_turns
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        alerts_pb2_grpc.add_AlertsServicer_to_server(self, server)
+
+    async def ListAlerts(self, request: pb.ListAlertsRequest, context: Context) -> pb.ListAlertsReply:
+        return await queries.list_alerts(self._desk, request)
+
+    async def GetAlert(self, request: pb.GetAlertRequest, context: Context) -> pb.GetAlertReply:
+        return await queries.get_alert(self._desk, request.id)
+
+    async def AcknowledgeAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
+        rules, by = self._desk.scene().rules, _caller(context)
+        changed = await self._desk.store.change_in_pieces(
+            lambda draft: states.acknowledge(draft, request.ids, rules, by=by, comment=request.comment)
+        )
+        return await self._changed(changed)
+
+    async def ResolveAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
+        rules, by = self._desk.scene().rules, _caller(context)
+        changed = await self._desk.store.change_in_pieces(
+            lambda draft: states.resolve(draft, request.ids, rules, by=by, comment=request.comment)
+        )
+        return await self._changed(changed)
+
+    async def ListAlertHistory(self, request: pb.ListAlertHistoryRequest, context: Context) -> pb.ListAlertHistoryReply:
+        return await queries.list_history(self._desk, request)
+
+    async def ListSilences(self, request: pb.ListSilencesRequest, context: Context) -> pb.ListSilencesReply:
+        look = await self._desk.look()
+        every = (*look.ledger.silences.values(), *look.scene.maintenance)
+        infos = (silence_info(look, one) for one in every if one.ends_unix_ms > look.unix_ms)
+        return pb.ListSilencesReply(silences=await in_turns(collect(infos, 1)))
+
+    async def AddSilence(self, request: pb.AddSilenceRequest, context: Context) -> pb.SilenceInfo:
+        def add(draft: Draft) -> Silence:
+            starts = request.starts_unix_ms or draft.unix_ms
+            wanted = Silence(
+                matchers=checked_matchers(request.matchers, self._desk.scene().rules),
+                author=_caller(context),
+                comment=request.comment,
+                starts_unix_ms=starts,
+                ends_unix_ms=starts + request.seconds * 1000,
+                maintenance=request.maintenance,
+            )
+            return silences.add_silence(draft, wanted)
+
+        made = await self._desk.store.change(add)
+        return silence_info(self._now(), made)
+
+    async def EndSilence(self, request: pb.EndSilenceRequest, context: Context) -> pb.SilenceInfo:
+        ended = await self._desk.store.change(
+            lambda draft: silences.end_silence(draft, request.id, by=_caller(context))
+        )
+        return silence_info(self._now(), ended)
+
+    async def ListAlertRules(self, request: pb.ListAlertRulesRequest, context: Context) -> pb.ListAlertRulesReply:
+        return await queries.list_rules(self._context, request.name, forwarded=from_node(context))
+
+    async def TuneAlertRule(self, request: pb.TuneAlertRuleRequest, context: Context) -> pb.AlertRuleInfo:
+        rule = overrides.rule_named(self._desk.scene().rules, request.name)
+        change = RuleOverride(
+            rule=rule.name,
+            by=_caller(context),
+            disabled=request.disabled if request.HasField("disabled") else None,
+            severity=_severity(request.severity),
+            for_seconds=request.for_seconds if request.HasField("for_seconds") else None,
+            clear_seconds=request.resolve_seconds if request.HasField("resolve_seconds") else None,
+            threshold=request.threshold if request.HasField("threshold") else None,
+        )
+        await self._desk.store.change(lambda draft: overrides.tune(draft, rule, change, reset=request.reset))
+        return rule_info(self._now(), rule)
+
+    async def ListEscalations(self, request: pb.ListEscalationsRequest, context: Context) -> pb.ListEscalationsReply:
+        known = (await self._desk.look()).ledger.policies
+        return pb.ListEscalationsReply(escalations=map(escalation_info, policies.in_order(known)))
+
+    async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
+        policy = Policy(
+            name=request.name,
+            matchers=checked_matchers(request.matchers, self._desk.scene().rules),
+            steps=tuple(Step(after_seconds=one.after_seconds, channels=tuple(one.channels)) for one in request.steps),
+            remind_seconds=request.remind_seconds,
+            group_by=tuple(spelled_label(one, self._desk.scene().rules) for one in request.group_by),
+        )
+
+        def keep(draft: Draft) -> None:  # the ledger was read just now, so this copy has a channel that is new
+            channels = (channel.name for channel in self._desk.scene().channels)
+            policies.set_policy(draft, policy, channels, by=_caller(context))
+
+        await self._desk.store.change(keep)
+        return escalation_info(policy)
+
+    async def RemoveEscalation(self, request: pb.RemoveEscalationRequest, context: Context) -> pb.RemoveEscalationReply:
+        await self._desk.store.change(lambda draft: policies.remove_policy(draft, request.name, by=_caller(context)))
+        return pb.RemoveEscalationReply()
+
+    async def ListDeliveries(self, request: pb.ListDeliveriesRequest, context: Context) -> pb.ListDeliveriesReply:
+        return await queries.list_deliveries(self._desk, request.channel)
+
+    async def RetryDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
+        chosen = await self._desk.store.change(
+            lambda draft: outbox.retry(draft, request.ids, request.channel, by=_caller(context))
+        )
+        return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
+
+    async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
+        chosen = await self._desk.store.change(
+            lambda draft: outbox.drop(draft, request.ids, request.channel, by=_caller(context))
+        )
+        return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
+
+    @property
+    def _desk(self) -> AlertService:
+        return self._context.alerts
+
+    def _now(self) -> AlertSnapshot:
+        """Returns the alerts as the last change left them."""
+        return self._desk.look_at(self._desk.store.last)
+
+    async def _changed(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
+        return pb.ChangeAlertsReply(alerts=await in_turns(alert_infos(self._now(), alerts)))
+
+
+def _caller(context: Context) -> str:
+    return str(peer_of(context))
+
+
+def _severity(text: str) -> Severity | None:
+    if text and text.upper() not in Severity.__members__:
+        raise InvalidArgument("alert.severity", f"{text[:40]!r} is no severity", hint="say info, warning or critical")
+    return Severity[text.upper()] if text else None

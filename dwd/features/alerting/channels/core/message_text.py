@@ -1,0 +1,93 @@
+"""Builds the notification text that all channels share, and truncates it to a limit.
+
+Hazard: labels contain names that users chose. This module returns plain text, which the channel must escape.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from types import MappingProxyType
+
+from dwd.base.escaping import visible
+from dwd.base.units import counted, format_time
+from dwd.features.alerting.channels.core.notification import Action, AlertLine, Notification
+
+ALERTS_SHOWN = 20
+LINE_BYTES_MAX = 400
+ELLIPSIS = "…"
+_NO_ESCAPES: Mapping[int, str] = MappingProxyType({})
+
+
+def fitted(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) -> str:
+    """Escapes a text, and cuts it between two characters so that it fits.
+
+    Vendors count characters in different ways, and none counts more of them than UTF-8 has bytes.
+    """
+    text = visible(text[: bytes_max + 1], keep="\n\t")
+    if len((whole := text.translate(escapes)).encode()) <= bytes_max:
+        return whole
+    fits, too_long = 0, len(text)
+    while too_long - fits > 1:
+        middle = (fits + too_long) // 2
+        if len((text[:middle].translate(escapes) + ELLIPSIS).encode()) <= bytes_max:
+            fits = middle
+        else:
+            too_long = middle
+    return text[:fits].translate(escapes) + ELLIPSIS
+
+
+def one_line(text: str) -> str:
+    return " ".join(text.split())
+
+
+def headline(notification: Notification) -> str:
+    """Returns a line such as "[Critical] Node n2 is down" or "[Resolved] Node n2 is down"."""
+    title = one_line(notification.title)
+    if notification.action is Action.MESSAGE:
+        return title
+    states = {Action.ACKNOWLEDGE: "Acknowledged", Action.RESOLVE: "Resolved"}
+    return f"[{states.get(notification.action, notification.severity.title)}] {title}"
+
+
+def command_of(notification: Notification) -> str:
+    """Returns the suggested command, unless it is no longer needed."""
+    return "" if notification.action is Action.RESOLVE else notification.command
+
+
+def details(notification: Notification) -> str:
+    """Returns the body: who acted, what it means, and the alerts. The command and the origin are not in it."""
+    done = {Action.ACKNOWLEDGE: "Acknowledged", Action.RESOLVE: "Resolved"}.get(notification.action)
+    parts = (
+        f"{done} by {notification.by}." if done and notification.by else "",
+        notification.text.strip(),
+        f"Runbook: {notification.runbook}" if notification.runbook and not done else "",
+        "\n".join(alert_lines(notification)),
+    )
+    return "\n\n".join(filter(None, parts))
+
+
+def details_without_files(notification: Notification) -> str:
+    """Returns the body for a channel that cannot carry attachments, and says which they are."""
+    names = ", ".join(one.name for one in notification.attachments)
+    left_out = f"This channel cannot carry: {names}" if names else ""
+    return "\n\n".join(filter(None, (details(notification), left_out)))
+
+
+def alert_lines(notification: Notification) -> list[str]:
+    """Returns a line for each of the first alerts. Their count comes first, so that truncation cannot hide it."""
+    total, shown = len(notification.alerts) + notification.alerts_left_out, notification.alerts[:ALERTS_SHOWN]
+    count = [f"{counted(total, 'alert')}:"] if total > 1 else []
+    rest = [f"and {total - len(shown):,} more: dwctl alert list"] if total > len(shown) else []
+    return [*count, *map(_alert_line, shown), *rest]
+
+
+def origin(notification: Notification) -> str:
+    """Returns the line that says which cluster sent the notification, and when."""
+    return f"dwd cluster {one_line(notification.cluster)}, {format_time(notification.at_unix_ms)}"
+
+
+def _alert_line(alert: AlertLine) -> str:
+    labels = "".join(f" {name}={value}" for name, value in sorted(alert.labels.items()))
+    since = f" (since {format_time(alert.since_unix_ms)})" if alert.since_unix_ms else ""
+    explanation = f": {alert.explanation}" if alert.explanation else ""
+    return fitted(one_line(f"{alert.rule}{labels}{explanation}{since}"), LINE_BYTES_MAX)

@@ -1,0 +1,93 @@
+"""What a channel is asked to say, and what came of it.
+
+Hazard: the outbox keeps notifications in control. These types may only gain fields, and those need defaults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+
+from dwd.features.alerting.core.rule import Severity
+
+
+class Action(Enum):
+    """What a notification does to the incident of its dedup key. A MESSAGE, such as a report, has no incident."""
+
+    TRIGGER = "trigger"
+    ACKNOWLEDGE = "acknowledge"
+    RESOLVE = "resolve"
+    MESSAGE = "message"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertLine:
+    """One of the alerts that a notification is about."""
+
+    rule: str
+    labels: Mapping[str, str] = field(default_factory=dict)
+    explanation: str = ""
+    since_unix_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attachment:
+    """A file. E-mail and the generic webhook carry it; the other channels only name it."""
+
+    name: str
+    media_type: str
+    content: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notification:
+    """One message. All its texts are plain: each channel escapes them, and cuts them to its vendor's limits."""
+
+    action: Action
+    dedup_key: str
+    """Names the incident. Its triggers, its acknowledgement and its resolution have the same key."""
+    delivery_id: str
+    """Names this message, and stays the same when it is sent again. Receivers drop repeats by it."""
+    cluster: str
+    title: str
+    severity: Severity
+    at_unix_ms: int
+    text: str = ""
+    """What the alert means and what its impact is, or the body of a message."""
+    labels: Mapping[str, str] = field(default_factory=dict)
+    """The labels that all its alerts share."""
+    alerts: tuple[AlertLine, ...] = ()
+    alerts_left_out: int = 0
+    """How many alerts the group has beyond `alerts`."""
+    command: str = ""
+    """The command that helps."""
+    runbook: str = ""
+    by: str = ""
+    """Who acknowledged or resolved it, where a person did."""
+    attachments: tuple[Attachment, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Delivered:
+    """The vendor took the notification."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Retry:
+    """The vendor may or may not have it, and another attempt can succeed. `reason` holds no secret."""
+
+    reason: str
+    after_seconds: float = 0.0
+    """The least wait that the vendor asked for."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Refused:
+    """No attempt can succeed until an operator changes something. `reason` holds no secret."""
+
+    reason: str
+    hint: str = ""
+
+
+Outcome = Delivered | Retry | Refused

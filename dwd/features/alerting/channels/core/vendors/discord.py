@@ -1,0 +1,56 @@
+"""Discord's webhooks. A notification is one embed, whose Markdown is escaped and which mentions nobody.
+
+Source: Discord, "Execute Webhook", "Embed Limits" and "Allowed Mentions Object".
+"""
+
+from __future__ import annotations
+
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+from dwd.features.alerting.channels.core import message_text
+from dwd.features.alerting.channels.core.channel import Secrets
+from dwd.features.alerting.channels.core.exchange import Request, encoded
+from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.notification import Action, Notification
+from dwd.features.alerting.core.rule import Severity
+
+TITLE_MAX = 256
+DESCRIPTION_MAX = 4_096
+FIELD_MAX = 1_024
+FOOTER_MAX = 256
+"""Together these stay below the 6,000 characters of an embed."""
+_COLOURS = {Severity.CRITICAL: 0xD32F2F, Severity.WARNING: 0xF9A825, Severity.INFO: 0x1976D2}
+_GREEN, _GREY = 0x2E7D32, 0x757575
+_ESCAPES = str.maketrans({mark: f"\\{mark}" for mark in "\\*_~`|<>[]#@"})
+_FENCED = "```\n{}\n```"
+
+
+def request(secrets: Secrets, notification: Notification) -> Request:
+    colours = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: _GREEN}
+    embed: dict[str, object] = {
+        "title": fitted(message_text.headline(notification), TITLE_MAX, _ESCAPES),
+        "color": colours.get(notification.action, _GREY),
+        "footer": {"text": fitted(message_text.origin(notification), FOOTER_MAX)},
+    }
+    if details := message_text.details_without_files(notification):
+        embed["description"] = fitted(details, DESCRIPTION_MAX, _ESCAPES)
+    if command := message_text.command_of(notification):
+        embed["fields"] = [{"name": "Run", "value": _code(command)}]
+    return Request(
+        url=_waiting(secrets.url),
+        body=encoded({"embeds": [embed], "allowed_mentions": {"parse": []}}),
+        confirms=lambda answer: answer.member("id") is not None,
+    )
+
+
+def _code(command: str) -> str:
+    """A backtick could end the block of code, so a command that has one is escaped instead."""
+    if "`" in command:
+        return fitted(command, FIELD_MAX, _ESCAPES)
+    return _FENCED.format(fitted(command, FIELD_MAX - len(_FENCED)))
+
+
+def _waiting(url: str) -> str:
+    """Without `wait`, Discord reports no error for a message that it did not keep."""
+    parts = urlsplit(url)
+    return parts._replace(query=urlencode({**dict(parse_qsl(parts.query)), "wait": "true"})).geturl()

@@ -1,0 +1,85 @@
+"""OpsGenie. The dedup key is the alias of its alert, and a message becomes an alert of the lowest priority.
+
+Hazard: OpsGenie answers 202 before it acts. It does not tell dwd of a team or a schedule that does not exist.
+Source: Atlassian, "Alert API" and "Heartbeat API" of OpsGenie.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from urllib.parse import quote
+
+from dwd.features.alerting.channels.core import message_text
+from dwd.features.alerting.channels.core.channel import Channel, Secrets
+from dwd.features.alerting.channels.core.exchange import Request, encoded
+from dwd.features.alerting.channels.core.message_text import fitted, one_line
+from dwd.features.alerting.channels.core.notification import Action, Notification
+
+ENDPOINT = "https://api.opsgenie.com"
+ENDPOINT_EU = "https://api.eu.opsgenie.com"
+ENDPOINT_JSM = "https://api.atlassian.com/jsm/ops/integration"
+"""Jira Service Management, the successor of OpsGenie, serves the same API for alerts here."""
+PRIORITIES = {"critical": "P1", "warning": "P3", "info": "P5"}
+MESSAGE_MAX = 130
+DESCRIPTION_MAX = 15_000
+ENTITY_MAX = 512
+USER_MAX = 100
+TAG_MAX = 50
+TAGS_MAX = 20
+COMMAND_MAX = 2_000
+LABELS_MAX = 16
+LABEL_MAX = 180
+"""With these the details stay below their limit of 8,000 characters."""
+_HTML = str.maketrans({"<": "&lt;"})
+"""OpsGenie renders tags of HTML. The other characters stay as they are, because the text also goes out as SMS."""
+_ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")
+
+
+def request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
+    verb = {Action.ACKNOWLEDGE: "acknowledge", Action.RESOLVE: "close"}.get(notification.action)
+    if verb is None:
+        return _request(channel, secrets, "/v2/alerts", _alert(channel, notification))
+    path = f"/v2/alerts/{_alias(notification.dedup_key)}/{verb}?identifierType=alias"
+    return _request(channel, secrets, path, {"source": "dwd", "user": fitted(notification.by or "dwd", USER_MAX)})
+
+
+def heartbeat(channel: Channel, secrets: Secrets) -> Request:
+    return _request(channel, secrets, f"/v2/heartbeats/{quote(channel.genie.heartbeat, safe='')}/ping", {})
+
+
+def _request(channel: Channel, secrets: Secrets, path: str, document: object) -> Request:
+    return Request(
+        url=channel.endpoint + path,
+        body=encoded(document),
+        headers={"Authorization": f"GenieKey {secrets.key}"},
+        confirms=lambda answer: answer.status == 202 and bool(answer.member("requestId") or answer.member("result")),
+    )
+
+
+def _alert(channel: Channel, notification: Notification) -> dict[str, object]:
+    genie, severity = channel.genie, notification.severity.name.lower()
+    labels = sorted(notification.labels.items())[:LABELS_MAX]
+    tags = dict.fromkeys(fitted(tag, TAG_MAX, _HTML) for tag in (*genie.tags, "dwd", *map(":".join, labels)))
+    details = {fitted(name, LABEL_MAX, _HTML): fitted(value, LABEL_MAX, _HTML) for name, value in labels}
+    description = message_text.details_without_files(notification)
+    if notification.command:
+        details["command"] = fitted(notification.command, COMMAND_MAX, _HTML)
+        description = f"Run: {notification.command}\n\n{description}"
+    responders = [{"type": "team", "name": name} for name in genie.teams]
+    return {
+        "message": fitted(one_line(notification.title), MESSAGE_MAX, _HTML),
+        "alias": _alias(notification.dedup_key),
+        "description": fitted(description, DESCRIPTION_MAX, _HTML),
+        "responders": responders + [{"type": "schedule", "name": name} for name in genie.schedules],
+        "tags": list(tags)[:TAGS_MAX],
+        "details": details,
+        "entity": fitted(f"dwd cluster {one_line(notification.cluster)}", ENTITY_MAX, _HTML),
+        "source": "dwd",
+        "priority": "P5" if notification.action is Action.MESSAGE else {**PRIORITIES, **genie.priorities}[severity],
+    }
+
+
+def _alias(key: str) -> str:
+    """An alias stands in the path of a URL, so a key with other characters is hashed."""
+    return key if _ALIAS.fullmatch(key) else hashlib.sha256(key.encode(errors="replace")).hexdigest()

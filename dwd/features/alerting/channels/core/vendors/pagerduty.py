@@ -1,0 +1,70 @@
+"""PagerDuty. An alert becomes an event under its dedup key, and a message becomes a change event, which pages nobody.
+
+Source: PagerDuty, "Events API v2" and its OpenAPI document.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from dwd.base.units import format_instant
+from dwd.features.alerting.channels.core import message_text
+from dwd.features.alerting.channels.core.channel import Channel, Secrets
+from dwd.features.alerting.channels.core.exchange import Request, encoded
+from dwd.features.alerting.channels.core.message_text import fitted, one_line
+from dwd.features.alerting.channels.core.notification import Action, Notification
+
+ENDPOINT = "https://events.pagerduty.com"
+ENDPOINT_EU = "https://events.eu.pagerduty.com"
+SUMMARY_MAX = 1_024
+NAME_MAX = 255
+"""The limit of a dedup key, and of the source, component and class of an event."""
+DETAILS_MAX = 32_000
+LABELS_MAX = 32
+
+
+def request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
+    event: dict[str, object] = {"routing_key": secrets.key}
+    path = "/v2/change/enqueue"
+    if notification.action is Action.MESSAGE:
+        event["payload"] = _payload(notification)
+    else:
+        path = "/v2/enqueue"
+        event |= {"event_action": notification.action.value, "dedup_key": _dedup_key(notification.dedup_key)}
+    if notification.action is Action.TRIGGER:
+        event |= {"client": "dwd", "payload": _payload(notification) | _classified(notification)}
+    return Request(
+        url=channel.endpoint + path,
+        body=encoded(event),
+        confirms=lambda answer: answer.status == 202 and answer.member("status") == "success",
+    )
+
+
+def _payload(notification: Notification) -> dict[str, object]:
+    labels = sorted(notification.labels.items())[:LABELS_MAX]
+    details = {
+        "command": fitted(notification.command, DETAILS_MAX),
+        "details": fitted(message_text.details_without_files(notification), DETAILS_MAX),
+        "labels": {fitted(name, NAME_MAX): fitted(value, NAME_MAX) for name, value in labels},
+    }
+    return {
+        "summary": fitted(one_line(notification.title), SUMMARY_MAX),
+        "source": fitted(f"dwd cluster {one_line(notification.cluster)}", NAME_MAX),
+        "timestamp": format_instant(notification.at_unix_ms),
+        "custom_details": {name: value for name, value in details.items() if value},
+    }
+
+
+def _classified(notification: Notification) -> dict[str, object]:
+    """Returns the fields that PagerDuty's own rules route by."""
+    fields = {
+        "severity": notification.severity.name.lower(),
+        "class": notification.alerts[0].rule if notification.alerts else "",
+        "component": notification.labels.get("node", ""),
+    }
+    return {name: fitted(value, NAME_MAX) for name, value in fields.items() if value}
+
+
+def _dedup_key(key: str) -> str:
+    """A key that does not fit is hashed: cutting it could merge two incidents."""
+    return key if fitted(key, NAME_MAX) == key else hashlib.sha256(key.encode(errors="replace")).hexdigest()

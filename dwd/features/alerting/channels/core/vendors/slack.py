@@ -1,0 +1,47 @@
+"""Slack's incoming webhooks. All text is plain, so no name can mention a channel or hide a link.
+
+Source: Slack, "Sending messages using incoming webhooks", "Formatting message text" and the Block Kit reference.
+"""
+
+from __future__ import annotations
+
+from dwd.features.alerting.channels.core import message_text
+from dwd.features.alerting.channels.core.channel import Secrets
+from dwd.features.alerting.channels.core.exchange import Request, encoded
+from dwd.features.alerting.channels.core.message_text import fitted
+from dwd.features.alerting.channels.core.notification import Notification
+
+HEADER_MAX = 150
+TEXT_MAX = 3_000
+_FENCE = "```"
+_ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
+
+
+def request(secrets: Secrets, notification: Notification) -> Request:
+    headline = message_text.headline(notification)
+    blocks: list[object] = [{"type": "header", "text": _plain(headline, HEADER_MAX)}]
+    if details := message_text.details_without_files(notification):
+        blocks.append({"type": "section", "text": _plain(details, TEXT_MAX)})
+    if command := message_text.command_of(notification):
+        blocks.append({"type": "section", "text": _code(command)})
+    blocks.append({"type": "context", "elements": [_plain(message_text.origin(notification), TEXT_MAX)]})
+    message = {
+        "text": fitted(headline, TEXT_MAX, _ESCAPES),
+        "mrkdwn": False,
+        "unfurl_links": False,
+        "unfurl_media": False,
+        "blocks": blocks,
+    }
+    return Request(url=secrets.url, body=encoded(message), confirms=lambda answer: answer.body.strip() == b"ok")
+
+
+def _plain(text: str, bytes_max: int) -> dict[str, object]:
+    return {"type": "plain_text", "text": fitted(text, bytes_max, _ESCAPES), "emoji": False}
+
+
+def _code(command: str) -> dict[str, object]:
+    """Slack cannot escape a backtick, so a command that has one is shown as plain text."""
+    if "`" in command:
+        return _plain(command, TEXT_MAX)
+    code = fitted(command, TEXT_MAX - 2 * len(_FENCE), _ESCAPES)
+    return {"type": "mrkdwn", "text": f"{_FENCE}{code}{_FENCE}", "verbatim": True}

@@ -1,0 +1,37 @@
+"""Pings the heartbeats of OpsGenie, which raises an alert when the pings stop. So a cluster that is gone is noticed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.features.alerting.channels.core.notification import Delivered, Outcome
+from dwd.features.alerting.channels.core.vendors import opsgenie
+from dwd.features.alerting.channels.sender import post
+from dwd.features.alerting.channels.store import ChannelStore
+from dwd.runtime.worker import Progress
+
+
+class HeartbeatWorker:
+    """Pings while `is_watching` says that this node judges the rules of alerts."""
+
+    name = "alerting.heartbeat"
+    idle_seconds = 30.0
+
+    def __init__(self, store: ChannelStore, clock: Clock, is_watching: Callable[[], bool]) -> None:
+        self._store, self._clock, self._is_watching = store, clock, is_watching
+
+    async def work(self) -> Progress:
+        """Raises the first failure, after all were tried."""
+        names = [one.name for one in self._store.known() if one.genie.heartbeat] if self._is_watching() else []
+        for name, outcome in zip(names, await asyncio.gather(*map(self._ping, names)), strict=True):
+            if not isinstance(outcome, Delivered):
+                message = f"the heartbeat of channel {name} was not pinged: {outcome.reason}"
+                raise Unavailable("alert.heartbeat_failed", message, hint=f"see `dwctl alert channels show {name}`")
+        return Progress.IDLE
+
+    async def _ping(self, name: str) -> Outcome:
+        channel, secrets = self._store.open_known(name)
+        return await post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=self._clock)

@@ -1,0 +1,89 @@
+"""Sends e-mail by SMTP. The daemon imports this module when it sends its first e-mail.
+
+Invariant: TLS is never optional. A server that does not offer it gets nothing, unless the channel says smtp+plain.
+Source: RFC 5321, 4.1.1.1 (EHLO) and 4.2.1 (reply codes); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import closing, suppress
+from urllib.parse import urlsplit
+
+import aiosmtplib
+
+from dwd.features.alerting.channels.core.channel import Channel, Secrets
+from dwd.features.alerting.channels.core.checks import DOMAIN
+from dwd.features.alerting.channels.core.exchange import NEW_SECRET, quoted
+from dwd.features.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
+from dwd.features.alerting.channels.core.vendors.email_message import build_email
+from dwd.net.http.egress import EgressPolicy, connected, failure_of
+from dwd.net.http.tls import client_context
+
+QUIT_SECONDS = 1.0
+
+
+async def send_mail(
+    channel: Channel, secrets: Secrets, notification: Notification, *, reach: EgressPolicy, seconds: float
+) -> Outcome:
+    """Raises as `dwd.net.http.egress.connected` does."""
+    server, mail = urlsplit(channel.endpoint), channel.mail
+    outcome: Outcome | None = None
+    try:
+        async with asyncio.timeout(seconds):
+            message, tls = await asyncio.to_thread(
+                lambda: (build_email(mail, notification), client_context(channel.authority))
+            )
+            client = aiosmtplib.SMTP(
+                hostname=server.hostname,
+                use_tls=server.scheme == "smtps",
+                start_tls=server.scheme == "smtp",
+                tls_context=tls,
+                username=mail.user or None,
+                password=secrets.key or None,
+                timeout=None,
+            )
+            with closing(client):  # its transport owns the socket, and closes it
+                connection = await connected(server.hostname or "", server.port or 0, reach)
+                await client.connect(sock=connection, local_hostname=server.path[1:] or _own_name(connection))
+                refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
+                outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
+                with suppress(aiosmtplib.SMTPException):
+                    await client.quit(timeout=QUIT_SECONDS)
+    except (aiosmtplib.SMTPException, OSError, ValueError) as error:
+        return outcome or _of_error(error, secrets, seconds)
+    return outcome
+
+
+def _own_name(connection: socket.socket) -> str:
+    """Returns the host's name if it is a full domain name, and else an address literal."""
+    if DOMAIN.fullmatch(name := socket.gethostname()) and not name.endswith(".localdomain"):
+        return name
+    address = connection.getsockname()[0]
+    return f"[IPv6:{address}]" if ":" in address else f"[{address}]"
+
+
+def _of_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:
+    """A refused recipient is not passed over in silence, though the others have the message."""
+    if not refusals:
+        return Delivered()
+    recipient, code, said = min(refusals, key=lambda refusal: refusal[1])
+    reason = f"it answered {code} for {recipient}: {quoted(said, secrets)}"
+    return Retry(reason=reason) if code < 500 else Refused(reason=reason, hint="correct the channel's recipients")
+
+
+def _of_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
+    if isinstance(error, aiosmtplib.SMTPRecipientsRefused):
+        return _of_refusals([(one.recipient, one.code, one.message) for one in error.recipients], secrets)
+    if isinstance(error, aiosmtplib.SMTPResponseException):
+        if not 400 <= error.code < 600:
+            return Retry(reason="its answer cannot be read")
+        if isinstance(error, aiosmtplib.SMTPAuthenticationError) and error.code >= 500:
+            return Refused(reason=f"it answered {error.code} to the user and password", hint=NEW_SECRET)
+        reason = f"it answered {error.code}: {quoted(error.message, secrets)}"
+        return Retry(reason=reason) if error.code < 500 else Refused(reason=reason, hint="look at the server's log")
+    if isinstance(error, OSError | ValueError):
+        return Retry(reason=failure_of(error.__cause__ if isinstance(error.__cause__, OSError) else error, seconds))
+    hint = "smtp:// needs STARTTLS, smtps:// is for port 465, and a user needs AUTH"
+    return Refused(reason=f"it lacks what the channel needs: {quoted(str(error), secrets)}", hint=hint)

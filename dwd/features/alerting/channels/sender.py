@@ -1,0 +1,138 @@
+"""Sends notifications through channels, one attempt at a time. Trying again is the outbox's affair."""
+
+from __future__ import annotations
+
+import asyncio
+from importlib import import_module
+from ipaddress import ip_network
+from typing import assert_never
+
+import aiohttp
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation, NotFound, PermissionDenied
+from dwd.base.version import VERSION
+from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
+from dwd.features.alerting.channels.core.exchange import ANSWER_BYTES_MAX, Answer, Request, outcome_of
+from dwd.features.alerting.channels.core.notification import Notification, Outcome, Refused, Retry
+from dwd.features.alerting.channels.core.vendors import discord, opsgenie, pagerduty, slack, teams, webhook
+from dwd.features.alerting.channels.ports import SEND_SECONDS
+from dwd.features.alerting.channels.store import ChannelStore
+from dwd.net.http.egress import EgressPolicy, posted
+from dwd.runtime.observability.metrics import Audience, counter
+
+ALLOW = "where this is meant, add the channel with --allow-network"
+_HEADERS = {"Content-Type": "application/json", "User-Agent": f"dwd/{VERSION}"}
+_SENDS = counter(
+    "dwd.alerting.sends",
+    "Attempts to send through a channel, which end as delivered, retry or refused",
+    "{attempt}",
+    labels=("channel", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+
+
+class ChannelSender:
+    """The `ChannelPort` of a daemon."""
+
+    def __init__(self, store: ChannelStore, clock: Clock) -> None:
+        self._store, self._clock = store, clock
+
+    def known(self) -> tuple[Channel, ...]:
+        return self._store.known()
+
+    async def send(self, channel: str, notification: Notification) -> Outcome:
+        try:
+            found, secrets = self._store.open_known(channel)
+        except NotFound as error:
+            return Refused(reason=error.message, hint=error.hint)
+        except DwError as error:  # the keyring or the copy of control may be a moment behind
+            return Retry(reason=error.message)
+        return await deliver(found, secrets, notification, clock=self._clock)
+
+
+async def deliver(
+    channel: Channel, secrets: Secrets, notification: Notification, *, clock: Clock, seconds: float = SEND_SECONDS
+) -> Outcome:
+    """Makes one attempt, and raises no DwError."""
+    if channel.kind is Kind.EMAIL:
+        outcome = await _mail(channel, secrets, notification, seconds)
+    else:
+        request = request_for(channel, secrets, notification, clock.unix_ms())
+        outcome = await post(channel, secrets, request, clock=clock, seconds=seconds)
+    _SENDS.add(1, channel=channel.name, outcome=type(outcome).__name__.lower())
+    return outcome
+
+
+def request_for(channel: Channel, secrets: Secrets, notification: Notification, now_unix_ms: int) -> Request:
+    """Returns the request for a channel of any kind but e-mail."""
+    match channel.kind:
+        case Kind.PAGERDUTY:
+            return pagerduty.request(channel, secrets, notification)
+        case Kind.OPSGENIE:
+            return opsgenie.request(channel, secrets, notification)
+        case Kind.SLACK:
+            return slack.request(secrets, notification)
+        case Kind.TEAMS:
+            return teams.request(secrets, notification)
+        case Kind.DISCORD:
+            return discord.request(secrets, notification)
+        case Kind.WEBHOOK:
+            return webhook.request(secrets, notification, now_unix_ms)
+        case Kind.EMAIL:
+            raise InvariantViolation("e-mail does not go by HTTP")
+        case _:
+            assert_never(channel.kind)
+
+
+async def post(
+    channel: Channel, secrets: Secrets, request: Request, *, clock: Clock, seconds: float = SEND_SECONDS
+) -> Outcome:
+    """Posts a request once, and raises no DwError."""
+    status, retry_after, body = 0, "", bytearray()
+    try:
+        async with posted(
+            request.url,
+            request.body,
+            headers={**_HEADERS, **request.headers},
+            reach=reach_of(channel),
+            authority=channel.authority,
+            seconds=seconds,
+        ) as reply:
+            status, retry_after = reply.status, reply.headers.get("Retry-After", "")
+            # A generic webhook confirms by its status, so its body is not waited for: it may never end.
+            if status // 100 != 2 or channel.kind is not Kind.WEBHOOK:
+                await _read(reply, body)
+    except DwError as error:
+        if not status:
+            return _failure(error)
+    answer = Answer(status=status, retry_after=retry_after, body=bytes(body))
+    return outcome_of(request, answer, secrets, clock.unix_ms())
+
+
+def reach_of(channel: Channel) -> EgressPolicy:
+    """What goes without TLS stays inside the networks that the channel names."""
+    encrypted = channel.endpoint.startswith(("https://", "smtp://", "smtps://"))
+    return EgressPolicy(networks=tuple(map(ip_network, channel.networks)), public=encrypted)
+
+
+async def _read(reply: aiohttp.ClientResponse, body: bytearray) -> None:
+    while (room := ANSWER_BYTES_MAX - len(body)) and (piece := await reply.content.read(room)):
+        body += piece
+
+
+async def _mail(channel: Channel, secrets: Secrets, notification: Notification, seconds: float) -> Outcome:
+    # The first import takes too long for the event loop, and most daemons never need it.
+    await asyncio.to_thread(import_module, "dwd.features.alerting.channels.mailer")
+    from dwd.features.alerting.channels.mailer import send_mail  # noqa: PLC0415
+
+    try:
+        return await send_mail(channel, secrets, notification, reach=reach_of(channel), seconds=seconds)
+    except DwError as error:
+        return _failure(error)
+
+
+def _failure(error: DwError) -> Outcome:
+    if isinstance(error, PermissionDenied):
+        return Refused(reason=error.message, hint=ALLOW)
+    return Retry(reason=error.message)

@@ -1,0 +1,87 @@
+"""Keeps channels as records of control. Their secrets are sealed, and a rotation of the keyring seals them anew."""
+
+from __future__ import annotations
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
+from dwd.base.json_form import from_json, to_json
+from dwd.features.alerting.channels.core.channel import Channel, Secrets
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT, RecordRow
+from dwd.meta.core.control.records.table import PAGE_BYTES
+from dwd.meta.records import Kept, Records
+from dwd.net.keys.keyring import Keyring
+
+KIND = "alert.channel"
+CHANNELS_MAX = 64
+BYTES_MAX = PAGE_BYTES // 2
+"""All channels together stay well within the one page that `known` reads."""
+
+
+class ChannelStore:
+    """Calls that wait are linearizable, and raise what `Records` raises. The others read this node's copy."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
+        self._view = meta.view
+        self._records = Records(KIND, Channel, meta=meta, clock=clock, ring=ring)
+        self._rows: tuple[RecordRow, ...] = ()
+        self._known: dict[str, Kept[Channel]] = {}
+
+    def known(self) -> tuple[Channel, ...]:
+        """Returns the channels by name."""
+        return tuple(kept.value for kept in self._copy().values())
+
+    def open_known(self, name: str) -> tuple[Channel, Secrets]:
+        """Returns a channel with the secrets of the same revision. Raises NotFound, Corrupt, VersionRefused."""
+        return self._opened(name, self._copy().get(name))
+
+    async def open(self, name: str) -> tuple[Channel, Secrets]:
+        """Does what `open_known` does, with the newest revision."""
+        return self._opened(name, await self._records.find(name))
+
+    async def all(self) -> tuple[Channel, ...]:
+        """Returns the channels by name."""
+        return tuple([kept.value async for kept in self._records.each()])
+
+    async def find(self, name: str) -> Channel:
+        """Raises NotFound."""
+        if (kept := await self._records.find(name)) is None:
+            raise _missing(name)
+        return kept.value
+
+    async def add(self, channel: Channel, secrets: Secrets, *, replace: bool) -> None:
+        """Keeps a channel that has been checked. Raises AlreadyExists, and InvalidArgument where there is no room."""
+        others = [kept async for kept in self._records.each() if kept.name != channel.name]
+        secret = to_json(secrets)
+        size = len(to_json(channel)) + len(secret) + sum(len(to_json(one.value)) + len(one.sealed) for one in others)
+        if len(others) >= CHANNELS_MAX or size > BYTES_MAX:
+            message = f"there is no room beside the {len(others)} channels of this cluster"
+            raise InvalidArgument("alert.channels_full", message, hint="`dwctl alert channels remove` makes room")
+        try:
+            await self._records.put(channel.name, channel, expected=None if replace else ABSENT, secret=secret)
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
+            message = f"there is a channel {channel.name} already"
+            raise AlreadyExists("alert.channel_exists", message, hint="--replace puts this one in its place") from None
+
+    async def remove(self, name: str) -> None:
+        """Raises NotFound."""
+        await self.find(name)
+        await self._records.remove(name)
+
+    def _copy(self) -> dict[str, Kept[Channel]]:
+        """Decodes only when a channel has changed: other records change far more often."""
+        if (rows := self._view.records(f"{KIND}/")) != self._rows:
+            self._rows, self._known = rows, {kept.name: kept for kept in self._records.known(self._view)}
+        return self._known
+
+    def _opened(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:
+        if kept is None:
+            raise _missing(name)
+        return kept.value, from_json(Secrets, self._records.secret(kept))
+
+
+def _missing(name: str) -> NotFound:
+    hint = "`dwctl alert channels list` shows them"
+    return NotFound("alert.no_such_channel", f"there is no channel {name[:64]!r}", hint=hint)

@@ -1,0 +1,135 @@
+"""Conditions that are made of others. The first part gives the labels, the value and the explanation."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.features.alerting.core.conditions.condition import (
+    Condition,
+    ConditionResult,
+    ConditionState,
+    Instance,
+    MissingData,
+    Need,
+    Readings,
+)
+from dwd.features.alerting.core.conditions.signal import Signal
+from dwd.runtime.observability.query import Labels
+
+
+@dataclass(frozen=True, slots=True)
+class Both:
+    """Holds where both hold. The second has the labels of the first, or some of them."""
+
+    first: Condition
+    second: Condition
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return self.first.labels
+
+    @property
+    def every_seconds(self) -> int:
+        return max(self.first.every_seconds, self.second.every_seconds)
+
+    @property
+    def limit(self) -> float | None:
+        return self.first.limit
+
+    def with_limit(self, limit: float) -> Both:
+        return replace(self, first=self.first.with_limit(limit))
+
+    def needs(self) -> tuple[Need, ...]:
+        return (*self.first.needs(), *self.second.needs())
+
+    def judge(self, readings: Readings) -> ConditionResult:
+        first, second = self.first.judge(readings), self.second.judge(readings)
+        verdicts = {labels: second.verdict(_only(labels, self.second.labels)) for labels in first.holding}
+        unknown = (labels for labels, verdict in verdicts.items() if verdict is ConditionState.UNKNOWN)
+        return ConditionResult(
+            instances=tuple(one for one in first.instances if verdicts[one.labels] is ConditionState.HOLDS),
+            clear=first.clear | {labels for labels, verdict in verdicts.items() if verdict is ConditionState.CLEAR},
+            doubts=(*first.doubts, *(MissingData(reason=second.doubts[0].reason, labels=labels) for labels in unknown)),
+        )
+
+    def __str__(self) -> str:
+        return f"{self.first}, and {self.second}"
+
+
+@dataclass(frozen=True, slots=True)
+class Incomplete:
+    """Holds where `first` holds. But nothing is clear while `blind` holds, which says that numbers are left out."""
+
+    first: Condition
+    blind: Condition
+    reason: str
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return self.first.labels
+
+    @property
+    def every_seconds(self) -> int:
+        return self.first.every_seconds
+
+    @property
+    def limit(self) -> float | None:
+        return self.first.limit
+
+    def with_limit(self, limit: float) -> Incomplete:
+        return replace(self, first=self.first.with_limit(limit))
+
+    def needs(self) -> tuple[Need, ...]:
+        return (*self.first.needs(), *self.blind.needs())
+
+    def judge(self, readings: Readings) -> ConditionResult:
+        found = self.first.judge(readings)
+        if not self.blind.judge(readings).instances:
+            return found
+        return ConditionResult(instances=found.instances, doubts=(*found.doubts, MissingData(reason=self.reason)))
+
+    def __str__(self) -> str:
+        return str(self.first)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Absence:
+    """Holds of each thing that is `expected` and has no series in the signal. Both have the same labels."""
+
+    signal: Signal
+    expected: Condition
+    says: str
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return self.expected.labels
+
+    @property
+    def every_seconds(self) -> int:
+        return max(self.signal.every_seconds, self.expected.every_seconds)
+
+    @property
+    def limit(self) -> None:
+        return None
+
+    def with_limit(self, limit: float) -> Absence:  # noqa: ARG002 - it has none
+        return self
+
+    def needs(self) -> tuple[Need, ...]:
+        return (self.signal.need(), *self.expected.needs())
+
+    def judge(self, readings: Readings) -> ConditionResult:
+        present, expected = self.signal.values(readings), self.expected.judge(readings)
+        missing = (labels for labels in expected.holding if labels not in present)
+        return ConditionResult(
+            instances=tuple(Instance(labels=labels, value=1, explanation=f"{self.says}.") for labels in missing),
+            clear=expected.clear.union(present),
+            doubts=expected.doubts,
+        )
+
+    def __str__(self) -> str:
+        return f"{self.signal} is absent where {self.expected}"
+
+
+def _only(labels: Labels, names: tuple[str, ...]) -> Labels:
+    return tuple(pair for pair in labels if pair[0] in names)

@@ -1,0 +1,81 @@
+"""Says when something that is being used up will be gone.
+
+Source: the line is fitted by least squares, as Prometheus's `predict_linear` does, so that both come to one result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from statistics import linear_regression
+
+from dwd.base.units import DAY_SECONDS, format_time
+from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
+from dwd.features.alerting.core.conditions.signal import Signal, Unit
+from dwd.runtime.observability.query import Labels, Span
+
+SAMPLES_MIN = 24
+"""At a step of an hour this is a whole day, so the busy hours alone make no trend."""
+EVERY_SECONDS = 600
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Forecast:
+    """Holds of each series that will reach 0 within so many seconds, if it goes on falling as it did in the span."""
+
+    signal: Signal
+    span: Span
+    within_seconds: float
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return self.signal.labels
+
+    @property
+    def every_seconds(self) -> int:
+        return EVERY_SECONDS
+
+    @property
+    def limit(self) -> float:
+        return self.within_seconds
+
+    def with_limit(self, limit: float) -> Forecast:
+        return replace(self, within_seconds=limit)
+
+    def needs(self) -> tuple[Need, ...]:
+        return (self.signal.need(self.span),)
+
+    def judge(self, readings: Readings) -> ConditionResult:
+        instances, clear, doubts = [], [], []
+        for labels, series in self.signal.series(readings, self.span).items():
+            left = series.last
+            if left is None:
+                continue
+            fall = fall_per_second(series.values, self.span.step)
+            if fall is None:
+                doubts.append(MissingData(reason=f"a forecast needs {SAMPLES_MIN} samples", labels=labels))
+            elif fall > 0 and left / fall <= self.within_seconds:
+                instances.append(self._instance(labels, left, fall, readings.now_unix_ms))
+            else:
+                clear.append(labels)
+        return self.signal.findings(readings, instances, clear, doubts)
+
+    def _instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
+        seconds, show = left / fall, self.signal.unit.show
+        day, _, _ = format_time(now_unix_ms + round(seconds * 1000)).partition(" ")
+        pace = f"{show(left)} are left, and {show(fall * DAY_SECONDS)} go each day"
+        return Instance(
+            labels=labels, value=seconds, explanation=f"{pace}. It is full on {day}, in {Unit.SECONDS.show(seconds)}."
+        )
+
+    def __str__(self) -> str:
+        within, past = Unit.SECONDS.show(self.within_seconds), Unit.SECONDS.show(self.span.seconds)
+        return f"{self.signal} will reach 0 within {within}, at the pace of the last {past}"
+
+
+def fall_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:
+    """Returns how fast the values fall, which is negative where they rise. None: there are too few of them."""
+    known = {point * step_seconds: value for point, value in enumerate(values) if value is not None}
+    if len(known) < SAMPLES_MIN:
+        return None
+    return -linear_regression(list(known), list(known.values())).slope

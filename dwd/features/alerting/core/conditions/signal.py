@@ -1,0 +1,122 @@
+"""A signal: the numbers that a condition looks at, who reports them, and how people read them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from enum import Enum
+from typing import assert_never
+
+from dwd.base.units import DAY_SECONDS, DAYS_FROM, first_few, format_bytes, format_duration
+from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
+from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Series, Span
+
+MEMBER = "member"
+"""The label of a gauge that is about another node. Alerts call it `node`."""
+LIVE_SECONDS = 4
+"""Gauges are read as they stand, so they are worth judging often."""
+SAMPLED_SECONDS = 20
+JUDGEMENTS_IN_WINDOW = 60
+"""A long window is read from disk, and changes little from one sample to the next."""
+
+
+class Unit(Enum):
+    FLAG = "flag"
+    """1 for yes, 0 for no."""
+    COUNT = "count"
+    SECONDS = "seconds"
+    BYTES = "bytes"
+    SHARE = "share"
+    PER_SECOND = "per second"
+
+    def show(self, value: float) -> str:
+        match self:
+            case Unit.FLAG | Unit.COUNT:
+                return f"{value:,.1f}".removesuffix(".0")
+            case Unit.SECONDS:
+                return _seconds(max(0, value))
+            case Unit.BYTES:
+                return format_bytes(round(value))
+            case Unit.SHARE:
+                return f"{value * 100:.1f}".removesuffix(".0") + " %"
+            case Unit.PER_SECOND:
+                return f"{Unit.COUNT.show(value)}/s"
+            case _:
+                assert_never(self)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signal:
+    """`of_leader` says that only the leader of control reports the metric."""
+
+    query: Query
+    unit: Unit = Unit.COUNT
+    of_leader: bool = False
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return tuple(NODE if name == MEMBER else name for name in self.query.by)
+
+    @property
+    def every_seconds(self) -> int:
+        if self.query.read is Read.VALUE:
+            return LIVE_SECONDS
+        return SAMPLED_SECONDS * max(1, self.query.window_seconds // (JUDGEMENTS_IN_WINDOW * SAMPLED_SECONDS))
+
+    def need(self, span: Span = NOW) -> Need:
+        return Need(self.query, span)
+
+    def series(self, readings: Readings, span: Span = NOW) -> dict[Labels, Series]:
+        return {_labels(one): one for one in readings.series[self.need(span)]}
+
+    def values(self, readings: Readings) -> dict[Labels, float]:
+        """Returns where each series stands now."""
+        return {labels: one.last for labels, one in self.series(readings).items() if one.last is not None}
+
+    def findings(
+        self,
+        readings: Readings,
+        instances: Iterable[Instance],
+        clear: Iterable[Labels],
+        doubts: Iterable[MissingData] = (),
+    ) -> ConditionResult:
+        """Adds the doubts that follow from missing nodes. A total that lacks a working node clears nothing."""
+        partial = not self.of_leader and NODE not in self.query.by and readings.silent - readings.down
+        return ConditionResult(
+            instances=tuple(instances),
+            clear=frozenset(() if partial else clear),
+            doubts=(*self._doubts(readings), *doubts),
+        )
+
+    def _doubts(self, readings: Readings) -> Iterator[MissingData]:
+        if self.of_leader:
+            if readings.leader_unready:
+                yield MissingData(reason="the leader of control has not reported all yet")
+            return
+        by_node = NODE in self.query.by
+        silent = readings.silent if by_node else readings.silent - readings.down
+        for nodes, what in ((silent, "no answer came from"), (readings.unready, "not all has been reported yet by")):
+            reason = f"{what} {first_few(sorted(nodes))}"
+            if by_node:
+                yield from (MissingData(reason=reason, labels=((NODE, node),)) for node in sorted(nodes))
+            elif nodes:
+                yield MissingData(reason=reason)
+
+    def __str__(self) -> str:
+        query = self.query
+        matchers = ", ".join(f'{one.label}{one.match}"{one.value}"' for one in query.where)
+        text = f"{query.metric}{{{matchers}}}" if matchers else query.metric
+        if query.read is Read.VALUE:
+            return text
+        read = f"p{query.quantile * 100:g}" if query.read is Read.QUANTILE else query.read
+        return f"the {read} of {text} over {Unit.SECONDS.show(query.window_seconds)}"
+
+
+def _seconds(seconds: float) -> str:
+    if seconds >= DAYS_FROM:
+        return f"{seconds / DAY_SECONDS:.0f} days"
+    return format_duration(seconds).replace(".0 s", " s") if seconds else "0 s"
+
+
+def _labels(series: Series) -> Labels:
+    return tuple(sorted((NODE if name == MEMBER else name, value) for name, value in series.labels.items()))

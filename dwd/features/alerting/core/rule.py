@@ -1,0 +1,81 @@
+"""A rule: when an alert is raised, how loudly, and what its reader needs to know and to type."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from enum import IntEnum
+from string import Formatter
+
+from dwd.base.escaping import shell_word
+from dwd.features.alerting.core.conditions.condition import Condition
+from dwd.runtime.observability.query import Labels
+
+
+class Severity(IntEnum):
+    INFO = 1
+    """Worth knowing. Nobody has to act."""
+    WARNING = 2
+    """Somebody should act on the next working day."""
+    CRITICAL = 3
+    """Somebody must act now."""
+
+    @property
+    def title(self) -> str:
+        return self.name.title()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inhibition:
+    """Mutes the alerts of `rule` that have the same values in the labels `equal` as the alert that fires."""
+
+    rule: str
+    equal: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rule:
+    """One row of the table. `summary` and `command` name labels in braces: "dwctl why {node}".
+
+    An alert fires once its condition has held for `for_seconds`. It is resolved once the condition has not held for
+    `clear_seconds`. Alerts that agree in the labels `group_by` are sent as one message.
+    """
+
+    name: str
+    condition: Condition
+    severity: Severity
+    for_seconds: int
+    clear_seconds: int
+    summary: str
+    meaning: str
+    impact: str
+    diagnosis: str
+    command: str
+    mitigation: str
+    runbook: str
+    """The page that says step by step what to do."""
+    inhibits: tuple[Inhibition, ...] = ()
+    group_by: tuple[str, ...] = ()
+
+    @property
+    def threshold(self) -> float | None:
+        """The number in the condition that operators may tune, in the unit of its metric."""
+        return self.condition.limit
+
+    def with_threshold(self, threshold: float) -> Rule:
+        """A rule without a threshold stays as it is."""
+        return self if self.threshold is None else replace(self, condition=self.condition.with_limit(threshold))
+
+    def summary_of(self, labels: Labels) -> str:
+        values = dict(labels)
+        return filled(self.summary, lambda name: values.get(name, name.upper()))
+
+    def command_of(self, labels: Labels) -> str:
+        """Fills in the labels, quoted for a shell. A label that is missing stands in capitals."""
+        values = dict(labels)
+        return filled(self.command, lambda name: shell_word(values.get(name, name.upper())))
+
+
+def filled(template: str, value_of: Callable[[str], str]) -> str:
+    """Replaces each name in braces."""
+    return "".join(text + (value_of(name) if name else "") for text, name, _, _ in Formatter().parse(template))

@@ -1,0 +1,28 @@
+"""Defines the result of evaluating one rule."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.features.alerting.core.conditions.condition import ConditionResult, ConditionState, Instance
+from dwd.features.alerting.core.rule import Rule
+from dwd.runtime.observability.query import Labels
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RuleResult:
+    rule: Rule
+    findings: ConditionResult
+
+    @property
+    def instances(self) -> tuple[Instance, ...]:
+        """The instances for which the condition is true now."""
+        return self.findings.instances
+
+    @property
+    def unjudged(self) -> str:
+        """Why some instances could not be evaluated, or an empty string if all were."""
+        return "; ".join(dict.fromkeys(doubt.reason for doubt in self.findings.doubts))
+
+    def verdict(self, labels: Labels) -> ConditionState:
+        return self.findings.verdict(labels)

@@ -1,0 +1,104 @@
+"""Defines the alert engine's whole state as one value, and the draft in which it is changed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from dwd.base.clock import Clock
+from dwd.features.alerting.channels.core.notification import Notification
+from dwd.features.alerting.engine.core.values import (
+    Alert,
+    AlertKey,
+    Delivery,
+    Head,
+    Incident,
+    Policy,
+    Posted,
+    RuleOverride,
+    Silence,
+)
+from dwd.meta.core.control.events.commands import RecordEvent
+
+JUMP_MS = 2_000
+"""The wall clock has jumped if it differs from the elapsed time by more than this."""
+CHANGE_BYTES = 600 * 1024
+"""A round stops once it has written about this much, and the next one goes on. A command holds 1 MiB."""
+RESERVE_BYTES = 200 * 1024
+"""It may write this much more for the first messages of new incidents."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EngineState:
+    """Holds everything that is open. Resolved alerts and message bodies are stored apart, and read on demand."""
+
+    head: Head = field(default_factory=Head)
+    alerts: Mapping[AlertKey, Alert] = field(default_factory=dict)
+    incidents: Mapping[int, Incident] = field(default_factory=dict)
+    deliveries: Mapping[int, Delivery] = field(default_factory=dict)
+    """The deliveries, ordered by number."""
+    silences: Mapping[int, Silence] = field(default_factory=dict)
+    policies: Mapping[str, Policy] = field(default_factory=dict)
+    tunings: Mapping[str, RuleOverride] = field(default_factory=dict)
+    posted: Mapping[str, Posted] = field(default_factory=dict)
+
+    def steady_ms(self, unix_ms: int) -> int:
+        """Returns the steady time, for a node that has only its wall clock to go by."""
+        return max(unix_ms + self.head.offset_ms, self.head.steady_ms)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tenure:
+    """The period in which one leader evaluates. Within it, steady time follows only that node's monotonic clock."""
+
+    token: str
+    ahead_ms: int
+    clock: Clock
+
+    def holds(self, head: Head) -> bool:
+        return head.evaluator == self.token
+
+    def steady_ms(self) -> int:
+        return int(self.clock.monotonic() * 1000) + self.ahead_ms
+
+
+class Draft:
+    """A change to the engine's state at one moment. It is written atomically."""
+
+    def __init__(self, ledger: EngineState, unix_ms: int, tenure: Tenure | None = None) -> None:
+        self.head, self.unix_ms, self.steady_ms = ledger.head, unix_ms, ledger.steady_ms(unix_ms)
+        if tenure is not None and tenure.holds(ledger.head):
+            self.steady_ms = tenure.steady_ms()
+            if abs(self.steady_ms - unix_ms - self.head.offset_ms) > JUMP_MS:
+                self.head = replace(self.head, offset_ms=self.steady_ms - unix_ms)
+        self.alerts = dict(ledger.alerts)
+        self.incidents = dict(ledger.incidents)
+        self.deliveries = dict(ledger.deliveries)
+        self.silences = dict(ledger.silences)
+        self.policies = dict(ledger.policies)
+        self.tunings = dict(ledger.tunings)
+        self.posted = dict(ledger.posted)
+        self.messages: dict[int, Notification] = {}
+        self.history: dict[int, Alert] = {}
+        self.events: list[RecordEvent] = []
+        self.spent_bytes = 0
+
+    def next_number(self, kind: str) -> int:
+        number = self.head.numbers.get(kind, 0) + 1
+        self.head = replace(self.head, numbers={**self.head.numbers, kind: number})
+        return number
+
+    def is_full(self, *, urgent: bool = False) -> bool:
+        return self.spent_bytes >= CHANGE_BYTES + RESERVE_BYTES * urgent
+
+    def ledger(self) -> EngineState:
+        return EngineState(
+            head=replace(self.head, steady_ms=self.steady_ms),
+            alerts=self.alerts,
+            incidents=self.incidents,
+            deliveries=self.deliveries,
+            silences=self.silences,
+            policies=self.policies,
+            tunings=self.tunings,
+            posted=self.posted,
+        )

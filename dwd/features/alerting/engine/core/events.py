@@ -1,0 +1,71 @@
+"""Records changes of alerts as cluster events."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from dwd.base import subjects
+from dwd.base.units import first_few, format_duration
+from dwd.features.alerting.core.rule import Rule, Severity
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.values import Alert, State
+from dwd.meta.core.control.events import commands as events
+from dwd.meta.core.control.events.table import SUBJECTS_MAX, is_subject
+
+APART_MAX = 5
+"""If more alerts than this change at once, they share one event."""
+CAUSE_MS = 15 * 60 * 1000
+_SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
+"""Maps labels to the kinds of event subjects, the most specific first."""
+_TROUBLES = ("node.down", "device.failed", "job.failed")
+"""The kinds of events that cause alerts."""
+
+
+def add_event(draft: Draft, kind: str, text: str, *, by: str = "", warning: bool = False) -> None:
+    severity = events.Severity.WARNING if warning else events.Severity.INFO
+    draft.events.append(events.RecordEvent(kind=f"alert.{kind}", text=text, by=by, severity=severity))
+
+
+def add_state_events(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, Rule], *, by: str = "") -> None:
+    """Records that each alert has entered its current state."""
+    for state in (State.FIRING, State.ACKNOWLEDGED, State.RESOLVED):
+        same = [alert for alert in alerts if alert.state is state]
+        for some in [same] if len(same) > APART_MAX else [[alert] for alert in same]:
+            draft.events.append(_event(some, rules, by))
+
+
+def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
+    """Summarizes the alert. If its rule no longer exists, only its labels are used."""
+    if rule := rules.get(alert.rule):
+        return rule.summary_of(alert.labels)
+    return " ".join((alert.rule, *(f"{name}={value}" for name, value in alert.labels)))
+
+
+def subjects_of(alert: Alert) -> Iterator[str]:
+    """Yields the event subjects that the alert's labels name."""
+    labels = dict(alert.labels)
+    return filter(is_subject, (f"{kind}/{labels[name]}" for name, kind in _SUBJECTS.items() if labels.get(name)))
+
+
+def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
+    first, firing = alerts[0], alerts[0].state is State.FIRING
+    if len(alerts) > 1:
+        names = first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
+        text = f"{len(alerts):,} alerts of {names} {'fire' if firing else f'are {first.state}'}"
+    else:
+        lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
+        text = f"Alert {first.name} {'fires' if firing else f'is {first.state}{lasted}'}: {summary(first, rules)}"
+    own = [subjects.alert(alert.name) for alert in alerts]
+    others = dict.fromkeys(thing for alert in alerts for thing in subjects_of(alert))
+    if firing:
+        causes = tuple(events.Cause(about=thing, kinds=_TROUBLES, within_ms=CAUSE_MS) for thing in subjects_of(first))
+    else:
+        causes = (events.Cause(about=own[0], kinds=("alert.firing",)),)
+    return events.RecordEvent(
+        kind=f"alert.{first.state}",
+        text=text,
+        about=(*own, *others)[:SUBJECTS_MAX],
+        severity=events.Severity(firing and first.severity > Severity.INFO),
+        causes=causes,
+        by=by,
+    )

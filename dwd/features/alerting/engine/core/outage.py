@@ -1,0 +1,63 @@
+"""The alert that control has no quorum. Nobody leads then and nothing can be written, so nodes send it themselves.
+
+All nodes use one dedup key for it. Once control is back, each node that sent it queues the resolution in the outbox.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.features.alerting.channels.core.notification import Action, Notification
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.engine.core import events, messages, outbox, states
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.engine.core.values import Alert, State
+
+QUORUM_RULE = "ControlQuorumLost"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outage:
+    """What one node knows of a time without quorum. It is kept on its disk, because a restart often comes between."""
+
+    alert: Alert
+    told: tuple[str, ...] = ()
+    """The channels that may have the trigger."""
+
+
+def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
+    """`write_error` is empty unless the node leads control and cannot write to it."""
+    explanation = f"{node} reaches no leader of control: most voters are down or have full disks, or {node} is cut off."
+    if write_error:
+        explanation = f"{node} leads control, but cannot write to it: {write_error}. Check the disks of the voters."
+    alert = Alert(
+        rule=rule.name,
+        labels=(),
+        severity=rule.severity,
+        state=State.FIRING,
+        explanation=explanation,
+        since_unix_ms=since_unix_ms,
+        fired_unix_ms=unix_ms,
+    )
+    return Outage(alert=alert)
+
+
+def message(outage: Outage, scene: AlertContext, action: Action, unix_ms: int) -> Notification:
+    key, alert = messages.dedup_key(scene.cluster_id, QUORUM_RULE), outage.alert
+    made = messages.about((alert,), scene.rules[QUORUM_RULE], action, key=key, cluster=scene.cluster, unix_ms=unix_ms)
+    return replace(made, delivery_id=f"{key}-{alert.fired_unix_ms}")
+
+
+def end(draft: Draft, scene: AlertContext, outage: Outage) -> None:
+    """Queues the resolution, and puts the alert into the history unless another node did so."""
+    told = [channel.name for channel in scene.channels if channel.name in outage.told]
+    resolution = message(outage, scene, Action.RESOLVE, draft.unix_ms)
+    outbox.enqueue(draft, resolution, told)
+    if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
+        return
+    draft.head = replace(draft.head, outage_ended_unix_ms=draft.unix_ms)
+    fired = replace(outage.alert, number=draft.next_number("alert"))
+    lasted_ms = max(0, draft.unix_ms - fired.fired_unix_ms)
+    ended = replace(fired, state=State.RESOLVED, resolved_unix_ms=draft.unix_ms, resolved_after_ms=lasted_ms)
+    events.add_state_events(draft, (fired, states.keep(draft, ended)), scene.rules)

@@ -1,0 +1,67 @@
+"""Applies operators' overrides to the built-in rules."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from difflib import get_close_matches
+
+from dwd.base.choices import spelled_as
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import DAY_SECONDS
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.engine.core import events
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.values import RuleOverride
+
+SECONDS_MAX = 7 * DAY_SECONDS
+
+
+def tuned(rule: Rule, tuning: RuleOverride | None) -> Rule:
+    if tuning is None:
+        return rule
+    return replace(
+        rule if tuning.threshold is None else rule.with_threshold(tuning.threshold),
+        severity=tuning.severity or rule.severity,
+        for_seconds=rule.for_seconds if tuning.for_seconds is None else tuning.for_seconds,
+        clear_seconds=rule.clear_seconds if tuning.clear_seconds is None else tuning.clear_seconds,
+    )
+
+
+def in_force(shipped: Mapping[str, Rule], tunings: Mapping[str, RuleOverride]) -> dict[str, Rule]:
+    """Returns the enabled rules, with their overrides applied."""
+    disabled = {name for name, tuning in tunings.items() if tuning.disabled}
+    return {name: tuned(rule, tunings.get(name)) for name, rule in shipped.items() if name not in disabled}
+
+
+def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
+    """Returns the built-in rule of that name. Raises NotFound."""
+    if (name := spelled_as(name, shipped)) in shipped:
+        return shipped[name]
+    close = get_close_matches(name[:64], shipped, n=1)
+    hint = f"did you mean {close[0]}?" if close else "see `dwctl alert rules list`"
+    raise NotFound("alert.no_rule", f"there is no rule {name[:64]!r}", hint=hint)
+
+
+def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None:
+    """Merges `change` into the rule's override, or replaces the override with `reset`. Raises InvalidArgument."""
+    if not all(0 <= (seconds or 0) <= SECONDS_MAX for seconds in (change.for_seconds, change.clear_seconds)):
+        raise InvalidArgument("alert.tuning", "a rule waits 7 days at most", hint="give a shorter time")
+    if change.threshold is not None and (rule.threshold is None or not math.isfinite(change.threshold)):
+        message = f"{rule.name} takes {'no threshold' if rule.threshold is None else 'a finite threshold'}"
+        raise InvalidArgument("alert.tuning", message, hint=f"see `dwctl alert rules show {rule.name}`")
+    before = draft.tunings.get(rule.name)
+    given = {one.name: value for one in fields(change) if (value := getattr(change, one.name)) is not None}
+    after = change if reset or before is None else replace(before, **given)
+    after = replace(after, disabled=after.disabled or None)
+    result = tuned(rule, after)
+    if after == RuleOverride(rule=rule.name, by=change.by):
+        draft.tunings.pop(rule.name, None)
+        text = "is as it was shipped"
+    else:
+        draft.tunings[rule.name] = after
+        figures = f"is {result.severity.name.lower()} after {result.for_seconds} s of: {result.condition}"
+        text = "is disabled" if after.disabled else figures
+    if draft.tunings.get(rule.name) != before:
+        events.add_event(draft, "rule", f"The rule {rule.name} {text}", by=change.by)

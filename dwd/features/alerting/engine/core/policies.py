@@ -1,0 +1,108 @@
+"""Escalation policies: which channels are told of an alert, and when."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+from dwd.base.errors import Busy, InvalidArgument, NotFound
+from dwd.base.units import DAY_SECONDS
+from dwd.features.alerting.channels.core.channel import Channel
+from dwd.features.alerting.core.matchers import all_match
+from dwd.features.alerting.engine.core import events
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.outbox import FAILED_RULE
+from dwd.features.alerting.engine.core.values import Alert, Policy, Step
+
+ALL = "*"
+"""Stands for every channel that takes the alert by its own severities and matchers."""
+BUILT_IN = Policy(name="default", steps=(Step(channels=(ALL,)),), remind_seconds=4 * 3600)
+POLICIES_MAX = 32
+PARTS_MAX = 16
+"""Bounds the steps of a policy, the channels of a step, and the labels to group by."""
+WAIT_SECONDS_MAX = 7 * DAY_SECONDS
+REMIND_SECONDS_MIN = 60
+_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
+
+
+def in_order(policies: Mapping[str, Policy]) -> list[Policy]:
+    """Returns them as they are tried. The last one fits every alert."""
+    own = [policies[name] for name in sorted(policies) if name != BUILT_IN.name]
+    return [*own, policies.get(BUILT_IN.name, BUILT_IN)]
+
+
+def policy_for(alert: Alert, ordered: Sequence[Policy]) -> Policy:
+    labels = alert.all_labels()
+    return next(policy for policy in ordered if all_match(policy.matchers, labels))
+
+
+def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: int | None = None) -> tuple[str, ...]:
+    """Returns the channels of the steps that are due after `waited_ms`, or of all steps."""
+    labels = alert.all_labels()
+    due = [step for step in policy.steps if waited_ms is None or step.after_seconds * 1000 <= waited_ms]
+    names = {name for step in due for name in step.channels}
+    broken = labels.get("channel") if alert.rule == FAILED_RULE else None
+    # A policy whose channels are all gone, or are the broken one, must not swallow the alert.
+    named = {name for step in policy.steps for name in step.channels} - {broken}
+    to_all = ALL in names or not (ALL in named or any(channel.name in named for channel in channels))
+    return tuple(
+        channel.name
+        for channel in channels
+        if channel.name != broken and (channel.name in names or (to_all and channel.takes(alert.severity, labels)))
+    )
+
+
+def repeat_seconds(policy: Policy) -> int:
+    """Returns how often a pager is sent a trigger again, even under a policy without reminders.
+
+    A repeat pages only where the vendor has no open incident: it dropped the trigger, or somebody closed it too early.
+    """
+    return policy.remind_seconds or BUILT_IN.remind_seconds
+
+
+def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
+    """Returns how long it is until the next step, if there is one."""
+    later = (step.after_seconds * 1000 - waited_ms for step in policy.steps)
+    return min((left for left in later if left > 0), default=None)
+
+
+def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str) -> None:
+    """Raises InvalidArgument, NotFound, Busy."""
+    _check(policy)
+    known = {ALL, *channels}
+    for name in (name for step in policy.steps for name in step.channels if name not in known):
+        message = f"there is no channel {name[:64]!r}"
+        raise NotFound("alert.no_such_channel", message, hint="see `dwctl alert channels list`")
+    if policy.name not in draft.policies and len(draft.policies) >= POLICIES_MAX:
+        hint = "see `dwctl alert escalation list`"
+        raise Busy("escalation.too_many", f"there are {POLICIES_MAX} policies", hint=hint)
+    draft.policies[policy.name] = policy
+    events.add_event(draft, "escalation", f"The escalation policy {policy.name} was set", by=by)
+
+
+def remove_policy(draft: Draft, name: str, *, by: str) -> None:
+    """Raises NotFound."""
+    if draft.policies.pop(name, None) is None:
+        message = f"nobody has set a policy {name[:64]!r}"
+        raise NotFound("escalation.not_found", message, hint="see `dwctl alert escalation list`")
+    events.add_event(draft, "escalation", f"The escalation policy {name} was removed", by=by)
+
+
+def _check(policy: Policy) -> None:
+    waits = [step.after_seconds for step in policy.steps]
+    demands = {
+        "a name has up to 64 lower-case letters, digits, - and _": all(
+            map(_NAME.fullmatch, (policy.name, *policy.group_by))
+        ),
+        "the policy `default` fits every alert, so it has no matchers": policy.name != BUILT_IN.name
+        or not policy.matchers,
+        f"a policy has 1 to {PARTS_MAX} steps": 0 < len(waits) <= PARTS_MAX,
+        f"a step names 1 to {PARTS_MAX} channels": all(0 < len(step.channels) <= PARTS_MAX for step in policy.steps),
+        "each step comes later than the one before it, and within 7 days": waits == sorted(set(waits))
+        and max(waits, default=0) <= WAIT_SECONDS_MAX,
+        "reminders are 1 minute to 7 days apart": not policy.remind_seconds
+        or REMIND_SECONDS_MIN <= policy.remind_seconds <= WAIT_SECONDS_MAX,
+        f"a policy groups by {PARTS_MAX} labels at most": len(policy.group_by) <= PARTS_MAX,
+    }
+    for demand in (demand for demand, met in demands.items() if not met):
+        raise InvalidArgument("escalation.invalid", demand, hint="see `dwctl alert escalation set --help`")

@@ -1,0 +1,34 @@
+"""Runs one evaluation round as a single change: rule results update alerts, and alerts produce messages."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.work import Work
+from dwd.features.alerting.core.rule_result import RuleResult
+from dwd.features.alerting.engine.core import incidents, outbox, silences, states
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.values import Alert
+
+
+def run_round(draft: Draft, scene: AlertContext, judgements: Sequence[RuleResult]) -> Work[bool]:
+    """Returns whether it did everything. If not, the next round is to get the same judgements at once."""
+    rules = in_force(scene.rules, draft.tunings)
+    outbox.tidy(draft, {channel.name for channel in scene.channels})
+    silences.forget_ended(draft)
+    if failed := rules.get(outbox.FAILED_RULE):
+        findings = outbox.failed_channels(draft.deliveries.values(), above=failed.threshold or 0)
+        judgements = (*judgements, RuleResult(rule=failed, findings=findings))
+    by_rule: dict[str, list[Alert]] = {}
+    for alert in draft.alerts.values():
+        by_rule.setdefault(alert.rule, []).append(alert)
+    # Rules that inhibit others go first, so that a round which is cut short sends nothing that they would mute.
+    for judgement in sorted(judgements, key=lambda one: (not one.rule.inhibits, -one.rule.severity)):
+        if judgement.rule.name in rules:
+            yield from states.follow(draft, judgement, by_rule.get(judgement.rule.name, ()))
+    for name in sorted(by_rule.keys() - rules.keys()):
+        yield from states.retire(draft, by_rule[name], scene.rules)
+    yield from incidents.dispatch(draft, scene)
+    return not draft.is_full()

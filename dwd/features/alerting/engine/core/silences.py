@@ -1,0 +1,123 @@
+"""Decides whether an alert is muted by a silence, by maintenance, or by another alert that inhibits it.
+
+A muted alert still changes state, and is listed. It is sent as soon as nothing mutes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from dwd.base.errors import Busy, InvalidArgument, NotFound
+from dwd.base.units import DAY_MS, format_time
+from dwd.features.alerting.core.matchers import Matcher, all_match
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.engine.core import events
+from dwd.features.alerting.engine.core.engine_state import Draft
+from dwd.features.alerting.engine.core.values import Alert, Silence, State, checked_comment, number_of
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.queries import Topology
+
+SILENCES_MAX = 100
+LASTS_MS_MAX = 90 * DAY_MS
+AHEAD_MS_MAX = 366 * DAY_MS
+ENDED_KEPT_MS = DAY_MS
+"""How long a maintenance window is kept after its end, so that it can be accounted for."""
+
+
+class Muter:
+    """Tells what mutes an alert at one moment."""
+
+    def __init__(
+        self, alerts: Iterable[Alert], silences: Iterable[Silence], rules: Mapping[str, Rule], unix_ms: int
+    ) -> None:
+        self._silences = [silence for silence in silences if silence.holds(unix_ms)]
+        fired: dict[str, list[Alert]] = {}
+        for alert in alerts:
+            if alert.state is not State.PENDING and alert.rule in rules:
+                fired.setdefault(alert.rule, []).append(alert)
+        self._inhibitors: dict[str, list[tuple[tuple[str, ...], dict[tuple[str, ...], Alert]]]] = {}
+        """By the rule that is muted: the labels that must be equal, and the first alert with each of their values."""
+        for name, own in fired.items():
+            inhibits = rules[name].inhibits
+            firsts = {equal: {_values(a, equal): a for a in reversed(own)} for equal in {one.equal for one in inhibits}}
+            for one in inhibits:
+                self._inhibitors.setdefault(one.rule, []).append((one.equal, firsts[one.equal]))
+
+    def reason(self, alert: Alert) -> str:
+        """Returns the reason in a few words, or nothing where the alert is not muted."""
+        labels = alert.all_labels() if self._silences else {}
+        for silence in self._silences:
+            if all_match(silence.matchers, labels):
+                return f"silence {silence.name}" if silence.number else f"maintenance of {labels['node']}"
+        for equal, by_values in self._inhibitors.get(alert.rule, ()):
+            inhibitor = by_values.get(_values(alert, equal))
+            if inhibitor is not None and inhibitor.key != alert.key:
+                return f"alert {inhibitor.name}"
+        return ""
+
+
+def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
+    """Returns the maintenance of each node as a silence of the alerts about it."""
+    return tuple(
+        Silence(
+            matchers=(Matcher(label="node", operator="=", value=row.name),),
+            author=absence.notice.by,
+            comment=absence.notice.reason,
+            starts_unix_ms=absence.since_ms,
+            ends_unix_ms=absence.until_ms,
+            maintenance=True,
+        )
+        for absence in absences(topology, AbsenceKind.MAINTENANCE).values()
+        if (row := topology.node(absence.node)) is not None and absence.until_ms is not None
+    )
+
+
+def add_silence(draft: Draft, wanted: Silence) -> Silence:
+    """Returns the silence with its number. Raises InvalidArgument, Busy."""
+    checked_comment(wanted.comment)
+    if not wanted.maintenance and all_match(wanted.matchers, {}):
+        hint = "name a label, like rule=NodeDown or node=n3; --maintenance may mute everything"
+        raise InvalidArgument("silence.too_wide", "a silence needs a matcher that asks for some label", hint=hint)
+    if not 0 < wanted.ends_unix_ms - wanted.starts_unix_ms <= LASTS_MS_MAX:
+        hint = "`dwctl alert rules disable` switches a rule off for good"
+        raise InvalidArgument("silence.time", "a silence lasts from 1 second to 90 days", hint=hint)
+    if wanted.ends_unix_ms <= draft.unix_ms or wanted.starts_unix_ms > draft.unix_ms + AHEAD_MS_MAX:
+        message = "a silence ends in the future, and starts within a year"
+        raise InvalidArgument("silence.time", message, hint=f"it is {format_time(draft.unix_ms)} in the cluster")
+    if len(draft.silences) >= SILENCES_MAX:
+        raise Busy("silence.too_many", f"there are {SILENCES_MAX} silences", hint="see `dwctl alert silence list`")
+    # A window that began in the past would excuse failures after the fact.
+    starts = max(wanted.starts_unix_ms, draft.unix_ms)
+    made = replace(wanted, number=draft.next_number("silence"), starts_unix_ms=starts)
+    draft.silences[made.number] = made
+    what = " ".join(map(str, made.matchers)) or "all alerts"
+    span = f"from {format_time(starts)} until {format_time(made.ends_unix_ms)}"
+    text = f"Silence {made.name} mutes {what} {span}{made.comment and ': '}{made.comment}"
+    events.add_event(draft, "silence.added", text, by=made.author)
+    return made
+
+
+def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
+    """Ends a silence and returns it. Raises NotFound, InvalidArgument."""
+    silence = draft.silences.get(number_of(name, "s", "a silence"))
+    if silence is None or silence.ends_unix_ms <= draft.unix_ms:
+        raise NotFound("silence.not_found", f"there is no silence {name}", hint="see `dwctl alert silence list`")
+    ended = replace(silence, starts_unix_ms=min(silence.starts_unix_ms, draft.unix_ms), ends_unix_ms=draft.unix_ms)
+    if ended.maintenance:
+        draft.silences[ended.number] = ended
+    else:
+        del draft.silences[ended.number]
+    events.add_event(draft, "silence.ended", f"Silence {name} was ended", by=by)
+    return ended
+
+
+def forget_ended(draft: Draft) -> None:
+    for silence in list(draft.silences.values()):
+        if draft.unix_ms >= silence.ends_unix_ms + ENDED_KEPT_MS * silence.maintenance:
+            del draft.silences[silence.number]
+
+
+def _values(alert: Alert, names: Sequence[str]) -> tuple[str, ...]:
+    labels = dict(alert.labels)
+    return tuple(labels.get(name, "") for name in names)

@@ -1,0 +1,225 @@
+"""Defines the records that the engine stores in the control group.
+
+There are two kinds of time. Fields that end in `unix_ms` are for people and for the calendar. Fields that end in
+`steady_ms` are for timers: steady time is the wall clock plus an offset that takes its jumps out (`Head.offset_ms`).
+
+Hazard: these values are records. They may only gain fields, and those need defaults.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from dwd.base.errors import InvalidArgument
+from dwd.features.alerting.channels.core.notification import Action
+from dwd.features.alerting.core.matchers import Matcher
+from dwd.features.alerting.core.rule import Severity
+from dwd.runtime.observability.query import Labels
+
+AlertKey = tuple[str, Labels]
+COMMENT_CHARACTERS_MAX = 200
+
+
+class State(StrEnum):
+    PENDING = "pending"
+    FIRING = "firing"
+    ACKNOWLEDGED = "acknowledged"
+    RESOLVED = "resolved"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Head:
+    """Every change rewrites this record and names the revision that it expects. So changes happen one at a time."""
+
+    evaluator: str = ""
+    """The tenure of the leader that evaluates. No other one may hand in judgements."""
+    offset_ms: int = 0
+    steady_ms: int = 0
+    """The time of the last change. Steady time never goes back behind it."""
+    numbers: Mapping[str, int] = field(default_factory=dict)
+    """The last number that was given out, by the kind of thing."""
+    holds: Mapping[str, int] = field(default_factory=dict)
+    """Until which steady time each channel has asked to be left alone."""
+    outage_ended_unix_ms: int = 0
+    """When the last loss of control's quorum that is in the history ended."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alert:
+    """One rule's condition, holding for one set of labels. It gets its number when it fires."""
+
+    rule: str
+    labels: Labels
+    severity: Severity
+    state: State = State.PENDING
+    number: int = 0
+    value: float = 0.0
+    explanation: str = ""
+    since_unix_ms: int
+    since_steady_ms: int = 0
+    explained_steady_ms: int = 0
+    clear_steady_ms: int | None = None
+    """Since when its condition has not held."""
+    fired_unix_ms: int = 0
+    fired_steady_ms: int = 0
+    acknowledged_unix_ms: int = 0
+    acknowledged_by: str = ""
+    acknowledged_after_ms: int | None = None
+    resolved_unix_ms: int = 0
+    resolved_by: str = ""
+    resolved_after_ms: int = 0
+    comment: str = ""
+
+    @property
+    def key(self) -> AlertKey:
+        return self.rule, self.labels
+
+    @property
+    def name(self) -> str:
+        return f"a{self.number}" if self.number else ""
+
+    def all_labels(self) -> dict[str, str]:
+        """Returns what matchers see."""
+        return {**dict(self.labels), "rule": self.rule, "severity": self.severity.name.lower()}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    """What alerts must have in common to share an incident."""
+
+    rule: str
+    severity: Severity
+    policy: str
+    channels: tuple[str, ...]
+    """Those that the policy would ever tell."""
+    labels: Labels = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Incident:
+    """Alerts that are sent together, under one dedup key. It ends when the last of them is resolved."""
+
+    number: int
+    dedup_key: str
+    group: Group
+    alerts: tuple[int, ...]
+    opened_steady_ms: int
+    title: str = ""
+    labels: Labels = ()
+    """The title and the labels that were sent last."""
+    told: tuple[str, ...] = ()
+    told_steady_ms: int = 0
+    updates: int = 0
+    grown: bool = False
+    """Alerts have joined that nobody was told of yet."""
+    acknowledged: bool = False
+    resolved_by: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Delivery:
+    """One message for one channel. The message is a record of its own, which all its deliveries share."""
+
+    number: int
+    channel: str
+    message: int
+    dedup_key: str
+    action: Action
+    severity: Severity
+    title: str
+    queued_unix_ms: int
+    attempts: int = 0
+    due_steady_ms: int = 0
+    """Of a dead letter, 0 means that it was refused and is not tried again."""
+    error: str = ""
+    dead: bool = False
+
+    @property
+    def name(self) -> str:
+        return f"d{self.number}"
+
+    @property
+    def delivery_id(self) -> str:
+        """What receivers know it by. It differs between clusters, as the dedup key does."""
+        return f"{self.dedup_key}-{self.name}"
+
+    @property
+    def stream(self) -> tuple[str, str]:
+        """Deliveries of one stream are made in the order of their numbers."""
+        return self.channel, self.dedup_key
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Silence:
+    """Mutes the alerts that fit all its matchers. That of a node's maintenance has no number, and is not kept here."""
+
+    number: int = 0
+    matchers: tuple[Matcher, ...]
+    author: str
+    comment: str = ""
+    starts_unix_ms: int
+    ends_unix_ms: int
+    maintenance: bool = False
+
+    @property
+    def name(self) -> str:
+        return f"s{self.number}" if self.number else ""
+
+    def holds(self, unix_ms: int) -> bool:
+        return self.starts_unix_ms <= unix_ms < self.ends_unix_ms
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    after_seconds: int = 0
+    channels: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """Says who is told of which alerts, and when."""
+
+    name: str
+    matchers: tuple[Matcher, ...] = ()
+    steps: tuple[Step, ...]
+    remind_seconds: int = 0
+    group_by: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RuleOverride:
+    """An operator's changes to a rule. None keeps the built-in value."""
+
+    rule: str
+    by: str = ""
+    disabled: bool | None = None
+    severity: Severity | None = None
+    for_seconds: int | None = None
+    clear_seconds: int | None = None
+    threshold: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Posted:
+    """Remembers that a report went into the outbox, so that it does so once."""
+
+    key: str
+    steady_ms: int
+
+
+def number_of(text: str, letter: str, what: str) -> int:
+    """Returns the number of an id like a17. Raises InvalidArgument."""
+    if not re.fullmatch(f"{letter}[1-9][0-9]{{0,17}}", text):
+        raise InvalidArgument("id.malformed", f"not the id of {what}: {text[:40]!r}", hint=f"they look like {letter}17")
+    return int(text[1:])
+
+
+def checked_comment(comment: str) -> str:
+    """Raises InvalidArgument."""
+    if len(comment) > COMMENT_CHARACTERS_MAX or not comment.isprintable():
+        message = f"a comment is one line of at most {COMMENT_CHARACTERS_MAX} characters"
+        raise InvalidArgument("alert.comment", message, hint="name a ticket, and tell the rest there")
+    return comment

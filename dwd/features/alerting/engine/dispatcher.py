@@ -1,0 +1,105 @@
+"""Delivers the notifications in the outbox. It runs on the leader of the control group.
+
+Each channel has at most one attempt in progress, in its own task. So a channel that hangs blocks no other.
+
+Hazard: a leader may die after a vendor accepted a message, but before that is recorded. Its successor then sends the
+message again, with the same dedup key and the same delivery id.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.clock import Rng
+from dwd.features.alerting.channels.core.notification import Delivered, Notification, Outcome, Retry
+from dwd.features.alerting.channels.ports import ChannelPort
+from dwd.features.alerting.engine.core import outbox
+from dwd.features.alerting.engine.core.engine_state import Tenure
+from dwd.features.alerting.engine.store import EngineStore
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+IDLE_SECONDS = 30.0
+UNWRITTEN_SECONDS = 5.0
+"""A channel's minimum back-off after an attempt whose outcome could not be written to the control group."""
+
+_log = structlog.get_logger("dwd.alerting")
+
+
+class NotificationDispatcher:
+    """Worker "alerting.outbox". Wake it after each round of the evaluation, and set `on_done` to wake it too."""
+
+    name = "alerting.outbox"
+
+    def __init__(
+        self, store: EngineStore, channels: ChannelPort, tasks: Tasks, *, tenure: Callable[[], Tenure | None], rng: Rng
+    ) -> None:
+        self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
+        self._busy: set[str] = set()
+        self._taken: dict[str, int] = {}
+        """The number of the delivery that each channel took, until control knows that."""
+        self._trouble: Exception | None = None
+        self.idle_seconds = IDLE_SECONDS
+        self.on_done: Callable[[], None] = lambda: None
+
+    async def work(self) -> Progress:
+        """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""
+        trouble, self._trouble, self.idle_seconds = self._trouble, None, IDLE_SECONDS
+        if (tenure := self._tenure()) is None:
+            return Progress.IDLE
+        if trouble is not None:
+            raise trouble
+        ledger = await self._store.read(nearby=True)
+        for channel, (_, wait_ms) in outbox.next_of_each_channel(ledger, tenure.steady_ms()).items():
+            if channel in self._busy or not tenure.holds(ledger.head):
+                continue
+            if wait_ms:
+                self.idle_seconds = min(self.idle_seconds, wait_ms / 1000)
+            else:
+                _ = self._tasks.spawn(self._attempt(channel, tenure), name=f"{self.name}/{channel}")
+                self._busy.add(channel)
+        return Progress.IDLE
+
+    async def _attempt(self, channel: str, tenure: Tenure) -> None:
+        try:
+            await self._deliver_next(channel, tenure)
+        except Exception as error:  # noqa: BLE001 - `work` raises it; on this task it would end the node
+            self._trouble = error
+        finally:
+            self._busy.discard(channel)
+        self.on_done()
+
+    async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
+        """Confirms leadership with the quorum first, so that a deposed leader sends nothing."""
+        ledger = await self._store.read()
+        delivery, wait_ms = outbox.next_of_each_channel(ledger, tenure.steady_ms()).get(channel, (None, 0))
+        if delivery is None or wait_ms or not tenure.holds(ledger.head):
+            return
+        if (message := await self._store.message(delivery.message)) is None:
+            return
+        outcome: Outcome = Delivered()
+        if self._taken.get(channel) != delivery.number:
+            outcome = await send(self._channels, channel, replace(message, delivery_id=delivery.delivery_id))
+        if isinstance(outcome, Delivered):
+            self._taken[channel] = delivery.number
+        try:
+            await self._store.change(
+                lambda draft: outbox.settle(draft, delivery, message, outcome, self._rng), tenure=tenure
+            )
+        except Exception:  # the back-off is not written either, as when the disks are full
+            await asyncio.sleep(max(UNWRITTEN_SECONDS, outcome.after_seconds if isinstance(outcome, Retry) else 0))
+            raise
+        self._taken.pop(channel, None)
+
+
+async def send(channels: ChannelPort, channel: str, message: Notification) -> Outcome:
+    """Makes one attempt, and raises nothing."""
+    try:
+        return await channels.send(channel, message)
+    except Exception as error:  # noqa: BLE001 - a bug in one vendor's code must end neither the node nor the others
+        _log.exception("a channel met an unexpected error", channel=channel)
+        return Retry(reason=f"an unexpected {type(error).__name__}; see the log")

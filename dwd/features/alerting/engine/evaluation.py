@@ -1,0 +1,130 @@
+"""Evaluates the rules on the leader of control, and writes what follows from them.
+
+A leader first claims a tenure in the ledger, and only then looks at the cluster. Its changes are refused once another
+node has claimed one. So a leader that stood still cannot act on what it saw before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError
+from dwd.base.work import Work
+from dwd.features.alerting.core.rule_result import RuleResult
+from dwd.features.alerting.engine.core import rounds
+from dwd.features.alerting.engine.core.engine_state import Draft, Tenure
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.engine.core.outage import QUORUM_RULE
+from dwd.features.alerting.engine.core.outbox import FAILED_RULE
+from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.store import EngineStore
+from dwd.features.alerting.evaluator import EvaluatorPort
+from dwd.runtime.worker import Progress
+
+ROUND_SECONDS = 2.0
+FOLLOWER_SECONDS = 30.0
+"""Other nodes only wait to be woken by an election."""
+WATCHING_SECONDS = 30.0
+JUDGEMENT_SECONDS = 20.0
+"""Older judgements are not acted on: the process has stood still since it made them."""
+UNWRITABLE_SECONDS = 30.0
+"""Control counts as unwritable once every write of its leader has failed for this long."""
+OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
+"""The engine judges these itself."""
+
+
+class Evaluation:
+    """Worker "alerting.evaluate". `leads` says whether this node leads a control that can keep alerts."""
+
+    name = "alerting.evaluate"
+
+    def __init__(
+        self,
+        store: EngineStore,
+        judge: EvaluatorPort,
+        *,
+        scene: Callable[[], AlertContext],
+        leads: Callable[[], bool],
+        clock: Clock,
+        rng: Rng,
+    ) -> None:
+        self._store, self._judge, self._scene, self._leads = store, judge, scene, leads
+        self._clock, self._rng = clock, rng
+        self._tenure: Tenure | None = None
+        self._unfinished: Sequence[RuleResult] = ()
+        self._played = self._judged_at = float("-inf")
+        self._failing_since: float | None = None
+        self._write_error = ""
+        self.on_round: Callable[[], None] = lambda: None
+        self.unjudged: dict[str, str] = {}
+        """Why a rule could not be judged when it was tried last."""
+
+    @property
+    def idle_seconds(self) -> float:
+        return FOLLOWER_SECONDS if self._tenure is None else ROUND_SECONDS
+
+    def tenure(self) -> Tenure | None:
+        return self._tenure if self._leads() else None
+
+    def is_watching(self) -> bool:
+        """Returns whether this node has evaluated the rules lately, and could write what followed."""
+        return self.tenure() is not None and self._clock.monotonic() - self._played <= WATCHING_SECONDS
+
+    def why_unwritable(self) -> str:
+        """Returns the last error if this node leads a control that is unwritable, or else an empty string."""
+        return self._write_error if self._write_error and self._leads() else ""
+
+    async def work(self) -> Progress:
+        if not self._leads():
+            self._tenure, self._unfinished, self.unjudged = None, (), {}
+            self._failing_since, self._write_error = None, ""
+            return Progress.IDLE
+        if self._tenure is None:
+            with self._tracking_failures():
+                self._tenure = await self._store.change(self._claim)
+        tenure, judgements, self._unfinished = self._tenure, self._unfinished, ()
+        judgements = judgements or await self._judged()
+
+        def play(draft: Draft) -> Work[bool | None]:
+            if not tenure.holds(draft.head):
+                return None
+            if self._failing_since is not None:  # only a write shows that control works again, so force one
+                draft.head = replace(draft.head, steady_ms=draft.steady_ms)
+            recent = self._clock.monotonic() - self._judged_at <= JUDGEMENT_SECONDS
+            return (yield from rounds.run_round(draft, self._scene(), judgements if recent else ()))
+
+        with self._tracking_failures():
+            finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
+        if finished is None:
+            self._tenure = None
+            return Progress.THROTTLED
+        self._played, self._unfinished = self._clock.monotonic(), () if finished else judgements
+        self.on_round()
+        return Progress.IDLE if finished else Progress.BUSY
+
+    @contextmanager
+    def _tracking_failures(self) -> Iterator[None]:
+        try:
+            yield
+        except DwError as error:
+            if self._failing_since is None:
+                self._failing_since = self._clock.monotonic()
+            elif self._clock.monotonic() - self._failing_since >= UNWRITABLE_SECONDS:
+                self._write_error = error.message
+            raise
+        self._failing_since, self._write_error = None, ""
+
+    def _claim(self, draft: Draft) -> Tenure:
+        token = self._rng.token_bytes(8).hex()
+        draft.head = replace(draft.head, evaluator=token)
+        return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)
+
+    async def _judged(self) -> list[RuleResult]:
+        self._judged_at = self._clock.monotonic()
+        rules = in_force(self._scene().rules, self._store.last.tunings)
+        judgements = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
+        self.unjudged |= {judgement.rule.name: judgement.unjudged for judgement in judgements}
+        return judgements

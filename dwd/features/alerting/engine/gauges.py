@@ -1,0 +1,65 @@
+"""The engine's own metrics. Only the node that evaluates reports them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+from dwd.features.alerting.channels.ports import ChannelPort
+from dwd.features.alerting.core.rule import Severity
+from dwd.features.alerting.engine.core.engine_state import EngineState
+from dwd.features.alerting.engine.core.values import State
+from dwd.runtime.observability.metrics import Audience, gauge
+
+_ALERTS = gauge(
+    "dwd.alerting.alerts",
+    "Alerts that are not resolved, muted ones too",
+    "{alert}",
+    labels=("severity", "state"),
+    needed_by=Audience.ON_CALL,
+)
+_WAITING = gauge(
+    "dwd.alerting.outbox",
+    "Messages that wait for a channel",
+    "{message}",
+    labels=("channel",),
+    needed_by=Audience.ON_CALL,
+)
+_DEAD = gauge(
+    "dwd.alerting.dead_letters",
+    "Messages for a channel that were given up",
+    "{message}",
+    labels=("channel",),
+    needed_by=Audience.ON_CALL,
+)
+Readings = list[tuple[float, Mapping[str, str]]]
+
+
+@contextmanager
+def exported(ledger: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
+    """`ledger` returns None on a node that does not evaluate."""
+
+    def alerts() -> Readings:
+        if (found := ledger()) is None:
+            return []
+        counts = Counter((alert.severity, alert.state) for alert in found.alerts.values())
+        return [
+            (counts[severity, state], {"severity": severity.name.lower(), "state": state.value})
+            for severity in Severity
+            for state in State
+            if state is not State.RESOLVED
+        ]
+
+    def deliveries(*, dead: bool) -> Readings:
+        if (found := ledger()) is None:
+            return []
+        counts = Counter(one.channel for one in found.deliveries.values() if one.dead is dead)
+        return [(counts[channel.name], {"channel": channel.name}) for channel in channels.known()]
+
+    with ExitStack() as stack:
+        stack.callback(_ALERTS.watch(alerts))
+        stack.callback(_WAITING.watch(partial(deliveries, dead=False)))
+        stack.callback(_DEAD.watch(partial(deliveries, dead=True)))
+        yield

@@ -1,0 +1,103 @@
+"""Implements the ports of `QuorumLossNotifier`: this node's view of the control group, and the outage file."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
+from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.json_form import from_json, to_json
+from dwd.features.alerting.engine.core.outage import Outage
+from dwd.meta.client import MetaClient
+from dwd.raft.core.types import MemberRole
+from dwd.raft.host.host import Host
+from dwd.raft.rpc.clocks import GrpcClocks
+from dwd.runtime.files import Files
+
+SILENCE_SECONDS = 3.0
+ASK_SECONDS = 1.5
+ASKED_MAX = 8
+"""A node asks the first so many of the order, and so many that stand right before it."""
+SHORT_TERM_TIMEOUTS = 12
+"""A term is short if it ends within so many election timeouts, of at least a second each."""
+SHORT_TERMS_MAX = 5
+"""After so many short terms in a row, a node with a full disk counts a new leader only once it has lasted."""
+
+
+class ControlQuorum:
+    """Implements `Quorum`. It looks at memory only, until the quorum is lost."""
+
+    def __init__(
+        self, node: NodeId, host: Host, meta: MetaClient, clocks: GrpcClocks, clock: Clock, *, election_seconds: float
+    ) -> None:
+        self._node, self._host, self._meta, self._clocks = node, host, meta, clocks
+        self._clock, self._short_term_seconds = clock, SHORT_TERM_TIMEOUTS * max(1.0, election_seconds)
+        self._term, self._term_seen_at, self._short_terms = 0, float("-inf"), 0
+
+    @property
+    def node(self) -> str:
+        row = self._meta.view.topology().node(self._node)
+        return hex_id(self._node) if row is None else row.name
+
+    def is_led(self) -> bool:
+        leader = self._host.leader_node(CONTROL_GROUP)
+        return not self._leaders_resign() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
+
+    def votes(self) -> bool:
+        return self._node in self._voters()
+
+    async def is_speaker(self) -> bool:
+        voters = self._voters()
+        order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})
+        order.sort(key=lambda node: node not in voters)
+        before = order[: order.index(self._node)]
+        return not any(await asyncio.gather(*map(self._answers, {*before[:ASKED_MAX], *before[-ASKED_MAX:]})))
+
+    def _leaders_resign(self) -> bool:
+        """Voters with full disks still elect leaders. Each resigns at once, but its followers are not told."""
+        if self._host.full() is None:
+            return False
+        try:
+            term, now = self._host.status(CONTROL_GROUP).term, self._clock.monotonic()
+        except NotFound:
+            return False
+        if now - self._term_seen_at > self._short_term_seconds:
+            self._short_terms = 0
+        if term != self._term:
+            self._term, self._term_seen_at, self._short_terms = term, now, self._short_terms + 1
+        return self._short_terms > SHORT_TERMS_MAX
+
+    def _voters(self) -> set[NodeId]:
+        members = self._host.status(CONTROL_GROUP).configuration.members
+        return {member.node for member in members if member.role is MemberRole.VOTER}
+
+    async def _answers(self, node: NodeId) -> bool:
+        try:
+            _ = await self._clocks.unix_ms(node, seconds=ASK_SECONDS)
+        except DwError:
+            return False
+        return True
+
+
+class OutageFile:
+    """Implements `OutageStore`. The file exists only while a resolution remains to be sent."""
+
+    def __init__(self, files: Files, path: Path) -> None:
+        self._files, self._path = files, path
+
+    async def load(self) -> Outage | None:
+        return await asyncio.to_thread(self._load)
+
+    async def keep(self, known: Outage | None) -> None:
+        await asyncio.to_thread(self._keep, known)
+
+    def _load(self) -> Outage | None:
+        return from_json(Outage, self._files.read(self._path)) if self._files.exists(self._path) else None
+
+    def _keep(self, known: Outage | None) -> None:
+        if known is not None:
+            self._files.write_durably(self._path, to_json(known))
+        elif self._files.exists(self._path):
+            self._files.remove(self._path)

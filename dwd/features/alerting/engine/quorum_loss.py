@@ -1,0 +1,181 @@
+"""Detects on every node that the control group has lost its quorum, and sends that alert without the outbox.
+
+The nodes have a fixed order, voters first. The first reachable one is the speaker, which notifies every channel. The
+other voters notify only channels that merge messages by dedup key, in case the speaker cannot reach them.
+
+A leader that cannot write to the group sends the same alert to every channel, because no other node knows of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Protocol
+
+import structlog
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError
+from dwd.features.alerting.channels.core.notification import Action, Delivered, Retry
+from dwd.features.alerting.channels.ports import ChannelPort
+from dwd.features.alerting.engine.core import outage, outbox, policies
+from dwd.features.alerting.engine.core.engine_state import EngineState
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.engine.core.outage import QUORUM_RULE, Outage
+from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.silences import Muter
+from dwd.features.alerting.engine.dispatcher import send
+from dwd.features.alerting.engine.store import EngineStore
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+START_SECONDS = 60.0
+"""How long a node that has just started waits for the others."""
+STILL_SECONDS = 10.0
+"""A node that has not checked for this long was stalled, and cannot know whether there was a leader meanwhile."""
+SPEAKER_SECONDS = 30.0
+"""How often a node checks whether it has become the speaker."""
+
+_log = structlog.get_logger("dwd.alerting")
+
+
+class Quorum(Protocol):
+    """This node's view of the control group."""
+
+    @property
+    def node(self) -> str:
+        """The name of this node."""
+        ...
+
+    def is_led(self) -> bool:
+        """Returns whether this node hears from a leader."""
+        ...
+
+    def votes(self) -> bool: ...
+
+    async def is_speaker(self) -> bool:
+        """Returns whether all nodes before this one in the order are unreachable."""
+        ...
+
+
+class OutageStore(Protocol):
+    """Persists an outage across a restart. Both calls raise DwError."""
+
+    async def load(self) -> Outage | None: ...
+
+    async def keep(self, known: Outage | None) -> None: ...
+
+
+@dataclass(slots=True, kw_only=True)
+class _Sending:
+    """What this node has done about the present outage. Times are monotonic."""
+
+    speaker: bool = False
+    asked: float = float("-inf")
+    attempts: dict[str, int] = field(default_factory=dict)
+    due: dict[str, float] = field(default_factory=dict)
+    """When each channel's next attempt is due. It is infinite once the trigger is delivered."""
+    delivered: dict[str, float] = field(default_factory=dict)
+
+
+class QuorumLossNotifier:
+    """Worker "alerting.quorum"."""
+
+    name = "alerting.quorum"
+    idle_seconds = 2.0
+
+    def __init__(
+        self,
+        store: EngineStore,
+        channels: ChannelPort,
+        tasks: Tasks,
+        *,
+        quorum: Quorum,
+        why_unwritable: Callable[[], str],
+        memo: OutageStore,
+        scene: Callable[[], AlertContext],
+        clock: Clock,
+        rng: Rng,
+    ) -> None:
+        self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
+        self._memo, self._scene, self._clock, self._rng = memo, scene, clock, rng
+        self._why_unwritable = why_unwritable
+        self._led_at = self._looked_at = clock.monotonic()
+        self._was_led = self._loaded = False
+        self._sending = _Sending()
+        self._under_way: set[asyncio.Task[None]] = set()
+        self.outage: Outage | None = None
+
+    async def work(self) -> Progress:
+        if not self._loaded:
+            self._loaded = True
+            self.outage = await self._memo.load()
+        looked_at, self._looked_at = self._looked_at, self._clock.monotonic()
+        if self._looked_at - looked_at > STILL_SECONDS:
+            self._led_at += self._looked_at - looked_at
+        if (write_error := self._why_unwritable()) or not self._quorum.is_led():
+            await self._raise_alarm(write_error)
+            return Progress.IDLE
+        self._led_at, self._was_led = self._clock.monotonic(), True
+        if (known := self.outage) is not None and not self._under_way:  # the resolution comes after every trigger
+            await self._store.change(lambda draft: outage.end(draft, self._scene(), known))
+            self.outage, self._sending = None, _Sending()
+            await self._memo.keep(None)
+        return Progress.IDLE
+
+    async def _raise_alarm(self, write_error: str) -> None:
+        try:
+            scene, ledger = self._scene(), await self._store.read(nearby=True)
+        except DwError:  # it has no copy of control, and so no channels
+            return
+        now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        rule = in_force(scene.rules, ledger.tunings).get(QUORUM_RULE)
+        # Until the state was written, control may be too old for the outbox, and the incident would not end.
+        if rule is None or not ledger.head.steady_ms:
+            return
+        waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
+        if waited < 0:
+            return
+        since = unix_ms - int((now - self._led_at) * 1000)
+        known = self.outage or outage.begun(rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms)
+        self._sending.speaker |= bool(write_error)
+        due = await self._due(known, scene, ledger, int(waited * 1000))
+        known = replace(known, told=tuple(dict.fromkeys((*known.told, *due))))
+        if known != self.outage:
+            self.outage = known
+            with suppress(DwError):  # a full disk is a likely cause of the outage, and must not keep it secret
+                await self._memo.keep(known)
+        for channel in due:
+            self._sending.due[channel] = float("inf")
+            task = self._tasks.spawn(self._trigger(known, scene, channel), name=f"{self.name}/{channel}")
+            self._under_way.add(task)
+            task.add_done_callback(self._under_way.discard)
+
+    async def _due(self, known: Outage, scene: AlertContext, ledger: EngineState, waited_ms: int) -> Sequence[str]:
+        alert, sending, now = known.alert, self._sending, self._clock.monotonic()
+        if Muter((), ledger.silences.values(), scene.rules, self._clock.unix_ms()).reason(alert):
+            return ()
+        policy = policies.policy_for(alert, policies.in_order(ledger.policies))
+        routed = policies.route(policy, alert, scene.channels, waited_ms)
+        repeat_seconds = policies.repeat_seconds(policy)
+        for one in scene.channels:
+            if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= repeat_seconds:
+                del sending.delivered[one.name], sending.due[one.name]
+        waiting = [one for one in scene.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
+        if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:
+            sending.asked, sending.speaker = now, await self._quorum.is_speaker()
+        return [one.name for one in waiting if sending.speaker or (one.kind.keeps_incidents and self._quorum.votes())]
+
+    async def _trigger(self, known: Outage, scene: AlertContext, channel: str) -> None:
+        """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
+        message = outage.message(known, scene, Action.TRIGGER, self._clock.unix_ms())
+        outcome = await send(self._channels, channel, message)
+        if isinstance(outcome, Delivered):
+            self._sending.delivered[channel] = self._clock.monotonic()
+            return
+        _log.warning("the loss of control's quorum was not delivered", channel=channel, error=outcome.reason)
+        attempts = self._sending.attempts[channel] = self._sending.attempts.get(channel, 0) + 1
+        asked = outcome.after_seconds if isinstance(outcome, Retry) else outbox.BACKOFF_SECONDS_MAX
+        self._sending.due[channel] = self._clock.monotonic() + max(asked, outbox.backoff_seconds(attempts, self._rng))

@@ -1,0 +1,107 @@
+"""Lets the rest of the daemon read alerts, change them, and submit reports for delivery."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
+from dwd.features.alerting.channels.core.notification import Notification
+from dwd.features.alerting.core.rule import Severity
+from dwd.features.alerting.engine.core import outbox, policies
+from dwd.features.alerting.engine.core.engine_state import EngineState
+from dwd.features.alerting.engine.core.incidents import AlertContext
+from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.silences import Muter
+from dwd.features.alerting.engine.core.values import Alert, Incident, State, number_of
+from dwd.features.alerting.engine.evaluation import Evaluation
+from dwd.features.alerting.engine.quorum_loss import Quorum, QuorumLossNotifier
+from dwd.features.alerting.engine.store import EngineStore
+
+_URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertSnapshot:
+    """The alerts at one moment. If `stale`, the control group's leader did not answer, and they were read locally."""
+
+    ledger: EngineState
+    scene: AlertContext
+    unix_ms: int
+    stale: bool
+    alerts: tuple[Alert, ...]
+    """The open alerts, most severe first. They include a quorum loss, which is not in the stored state."""
+    muting: Muter
+
+    def incident_of(self, alert: Alert) -> Incident | None:
+        return next((one for one in self.ledger.incidents.values() if alert.number in one.alerts), None)
+
+    def unheard_rules(self) -> tuple[str, ...]:
+        """Returns the critical rules whose alerts go to no channel, unless a route asks for some label's value."""
+        ordered = policies.in_order(self.ledger.policies)
+        rules = in_force(self.scene.rules, self.ledger.tunings).values()
+        samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)
+        return tuple(
+            alert.rule
+            for alert in samples
+            if alert.severity is Severity.CRITICAL
+            and not policies.route(policies.policy_for(alert, ordered), alert, self.scene.channels)
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AlertService:
+    """Each node has one. Its calls raise whatever `EngineStore` raises."""
+
+    store: EngineStore
+    scene: Callable[[], AlertContext]
+    unix_ms: Callable[[], int]
+    quorum: Quorum
+    evaluation: Evaluation
+    lookout: QuorumLossNotifier
+
+    async def look(self, *, nearby: bool = False) -> AlertSnapshot:
+        """Returns the alerts even without a quorum, when they matter most. With `nearby` it does not wait for one."""
+        if self.quorum.is_led():
+            with suppress(Unavailable, DeadlineExceeded, Busy):
+                return self.look_at(await self.store.read(nearby=nearby))
+        return self.look_at(await self.store.read(nearby=True), stale=True)
+
+    def look_at(self, ledger: EngineState, *, stale: bool = False) -> AlertSnapshot:
+        scene, unix_ms, outage = self.scene(), self.unix_ms(), self.lookout.outage
+        alerts = sorted(ledger.alerts.values(), key=lambda a: (_URGENCY[a.state], -a.severity, a.number, a.key))
+        return AlertSnapshot(
+            ledger=ledger,
+            scene=scene,
+            unix_ms=unix_ms,
+            stale=stale,
+            alerts=(*([outage.alert] if outage and (stale or self.evaluation.why_unwritable()) else ()), *alerts),
+            muting=Muter(alerts, (*ledger.silences.values(), *scene.maintenance), scene.rules, unix_ms),
+        )
+
+    async def find(self, look: AlertSnapshot, name: str) -> Alert:
+        """Returns the alert with an id, resolved or not, or the worst open one of a rule.
+
+        Raises NotFound, InvalidArgument.
+        """
+        number = None if name in look.scene.rules else number_of(name, "a", "an alert, nor a rule")
+        for alert in look.alerts:
+            if name in {alert.name, alert.rule}:
+                return alert
+        if number is None:
+            hint = f"see `dwctl alert history rule={name}`"
+            raise NotFound("alert.not_found", f"the rule {name} has no open alert", hint=hint)
+        if number <= look.ledger.head.numbers.get("alert", 0):
+            async for alert in self.store.history(nearby=look.stale):
+                if alert.number == number:
+                    return alert
+        raise NotFound("alert.not_found", f"no alert {name} is kept", hint="see `dwctl alert list`")
+
+    async def send(self, key: str, report: Notification) -> int:
+        """Puts a report into the outbox of each channel that takes reports, and returns how many those are.
+
+        The same key within 40 days does nothing, and gives 0. Raises InvalidArgument for a report that is too large.
+        """
+        channels = [channel.name for channel in self.scene().channels if channel.reports]
+        return await self.store.change(lambda draft: outbox.post(draft, key, report, channels))

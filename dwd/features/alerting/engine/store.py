@@ -1,0 +1,211 @@
+"""Stores the engine's state as records in the control group, and changes it one transaction at a time.
+
+    alerts/head              every change rewrites it, and names the revision that it expects
+    alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, tunings, and the keys of reports
+    alerts/message/NUMBER    what deliveries say; it goes with the last of them
+    alerts/history/NUMBER    the latest resolved alerts
+
+Invariant: the revision of the head names one state of everything else. It is read first, so a state that was read
+while it changed carries a stale revision, and no change can be built on it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Protocol, TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Conflict
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.json_form import from_json, to_json
+from dwd.base.work import Work, collect
+from dwd.features.alerting.channels.core.notification import Notification
+from dwd.features.alerting.engine.core.engine_state import Draft, EngineState, Tenure
+from dwd.features.alerting.engine.core.values import (
+    Alert,
+    Delivery,
+    Head,
+    Incident,
+    Policy,
+    Posted,
+    RuleOverride,
+    Silence,
+)
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
+from dwd.meta.core.query import Query
+from dwd.meta.records import UPDATE_ATTEMPTS, RecordBackend, numbered
+from dwd.runtime.turns import in_turns
+
+A = TypeVar("A")
+Read = Callable[[ListRecords], Awaitable[RecordsAnswer]]
+
+HEAD, OPEN, MESSAGES, HISTORY = "alerts/head", "alerts/open/", "alerts/message/", "alerts/history/"
+HISTORY_MAX = 5_000
+READ_SECONDS = 3.0
+WRITE_SECONDS = 8.0
+PIECE = 200
+"""So many records are read or written between two turns of the event loop."""
+
+
+class Control(RecordBackend, Protocol):
+    """What the store needs of metadata. `MetaClient` has it."""
+
+    async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+
+
+@dataclass(frozen=True, slots=True)
+class _Table:
+    """One mapping of the ledger: the type of its values, and how a value gives its key."""
+
+    shape: type
+    key: Callable[[Any], object]
+
+
+_TABLES = {
+    "alerts": _Table(Alert, lambda alert: alert.key),
+    "incidents": _Table(Incident, lambda incident: incident.number),
+    "deliveries": _Table(Delivery, lambda delivery: delivery.number),
+    "silences": _Table(Silence, lambda silence: silence.number),
+    "policies": _Table(Policy, lambda policy: policy.name),
+    "tunings": _Table(RuleOverride, lambda tuning: tuning.rule),
+    "posted": _Table(Posted, lambda posted: posted.key),
+}
+SILENCES = f"{OPEN}silences/"
+
+
+class EngineStore:
+    """Each node has one. Raises whatever proposals and queries raise. `unix_ms` is the time that the cluster trusts."""
+
+    def __init__(self, control: Control, clock: Clock, unix_ms: Callable[[], int]) -> None:
+        self._control, self._clock, self._unix_ms = control, clock, unix_ms
+        self._revision, self._ledger = ABSENT, EngineState()
+        self._decoded: dict[str, tuple[int, object]] = {}
+        self._changing = asyncio.Lock()
+
+    @property
+    def last(self) -> EngineState:
+        """What was read or written last."""
+        return self._ledger
+
+    async def read(self, *, nearby: bool = False) -> EngineState:
+        """Returns the ledger: linearizably, or from this node's copy, which needs no quorum."""
+        return (await self._load(self._reader(nearby=nearby)))[1]
+
+    async def change(self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:
+        """Writes what `edit` makes of the newest ledger, and returns its result. It is called again whenever another
+        node came between. Raises what `edit` raises, and then changes nothing.
+        """
+
+        def work(draft: Draft) -> Work[A]:
+            yield from ()
+            return edit(draft)
+
+        return await self.change_in_pieces(work, tenure=tenure)
+
+    async def change_in_pieces(
+        self, edit: Callable[[Draft], Work[A]], *, tenure: Tenure | None = None, nearby: bool = False
+    ) -> A:
+        """Does what `change` does. With `nearby` it begins from this node's copy: to change nothing is then free."""
+        async with self._changing:
+            for attempt in range(UPDATE_ATTEMPTS):
+                revision, before = await self._load(self._reader(nearby=nearby and not attempt))
+                draft = Draft(before, self._unix_ms(), tenure)
+                result = await in_turns(edit(draft))
+                records = await in_turns(collect(_changes(before, draft), PIECE))
+                if not records and not draft.events and draft.head == before.head:
+                    return result
+                if await self._write(revision, draft, records):
+                    return result
+        raise Busy("alert.contended", "others keep changing the alerts", hint="try again")
+
+    async def message(self, number: int) -> Notification | None:
+        """Returns None where all its deliveries are over."""
+        row = await _find(self._reader(nearby=False), MESSAGES + numbered(number))
+        return None if row is None else from_json(Notification, row.body)
+
+    async def history(self, *, nearby: bool = False) -> AsyncIterator[Alert]:
+        """Yields the resolved alerts, in the order of their ends."""
+        async for row in _each(self._reader(nearby=nearby), HISTORY):
+            yield from_json(Alert, row.body)
+
+    async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> bool:
+        after = draft.ledger()
+        head = SetRecord(path=HEAD, body=to_json(after.head), expected=revision)
+        command = SetRecords(records=(head, *records), events=tuple(draft.events))
+        try:
+            receipt = await self._control.control(command, deadline=self._clock.monotonic() + WRITE_SECONDS)
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
+            return False
+        self._revision, self._ledger = receipt.index, after
+        return True
+
+    async def _load(self, read: Read) -> tuple[int, EngineState]:
+        head = await _find(read, HEAD)
+        if head is None:
+            return ABSENT, EngineState()
+        if head.revision == self._revision:
+            return self._revision, self._ledger
+        tables: dict[str, dict[Any, Any]] = {name: {} for name in _TABLES}
+        decoded: dict[str, tuple[int, object]] = {}
+        async for row in _each(read, OPEN):
+            name = row.path.removeprefix(OPEN).partition("/")[0]
+            if table := _TABLES.get(name):
+                revision, value = self._decoded.get(row.path, (ABSENT, None))
+                value = value if revision == row.revision else from_json(table.shape, row.body)
+                decoded[row.path], tables[name][table.key(value)] = (row.revision, value), value
+        ledger = EngineState(head=from_json(Head, head.body), **tables)
+        self._decoded = decoded
+        # A copy that is behind could name this revision later, so only what surely belongs to it is kept under it.
+        if (again := await _find(read, HEAD)) is not None and again.revision == head.revision:
+            self._revision, self._ledger = head.revision, ledger
+        return head.revision, ledger
+
+    def _reader(self, *, nearby: bool) -> Read:
+        ask = partial(self._control.read_nearby, CONTROL_GROUP) if nearby else self._control.read
+        return lambda query: ask(query, deadline=self._clock.monotonic() + READ_SECONDS)
+
+
+def _changes(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
+    for name in _TABLES:
+        old: Mapping[object, object] = getattr(before, name)
+        new: Mapping[object, object] = getattr(draft, name)
+        for key, value in new.items():
+            if old.get(key) is not value:
+                yield SetRecord(path=_path(name, key), body=to_json(value))
+        yield from (SetRecord(path=_path(name, key), body=b"") for key in old if key not in new)
+    needed = {delivery.message for delivery in draft.deliveries.values()}
+    for number in sorted(needed & draft.messages.keys()):
+        yield SetRecord(path=MESSAGES + numbered(number), body=to_json(draft.messages[number]))
+    for number in sorted({delivery.message for delivery in before.deliveries.values()} - needed):
+        yield SetRecord(path=MESSAGES + numbered(number), body=b"")
+    for number, alert in draft.history.items():
+        yield SetRecord(path=HISTORY + numbered(number), body=to_json(alert))
+        if number > HISTORY_MAX:
+            yield SetRecord(path=HISTORY + numbered(number - HISTORY_MAX), body=b"")
+
+
+def _path(table: str, key: object) -> str:
+    """Numbers keep their order. Other keys may be long and hold anything, so they go by a digest."""
+    name = numbered(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
+    return f"{OPEN}{table}/{name}"
+
+
+async def _find(read: Read, path: str) -> RecordRow | None:
+    return next((row for row in (await read(ListRecords(prefix=path, limit=1))).records if row.path == path), None)
+
+
+async def _each(read: Read, prefix: str) -> AsyncIterator[RecordRow]:
+    after, more = "", True
+    while more:
+        answer = await read(ListRecords(prefix=prefix, after=after, limit=PIECE))
+        more = answer.more
+        for row in answer.records:
+            after = row.path
+            yield row

@@ -1,0 +1,123 @@
+"""Evaluates rules against the metric history of all nodes. The engine, not this module, stores the alerts.
+
+Rules on current values share one call to each node. Forecasts and anomalies read days of data, and run less often.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Protocol
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.features.alerting.core.conditions.condition import ConditionResult, MissingData, Need, Readings
+from dwd.features.alerting.core.rule import Rule
+from dwd.features.alerting.core.rule_result import RuleResult
+from dwd.features.alerting.rules.signals import LEADERLESS, MEMBER_DOWN, UPTIME
+from dwd.runtime.observability.query import NODE, NOW, MetricHistory, Series, Span
+
+ASK_SECONDS = 3.0
+SETTLE_SECONDS = 45.0
+"""By then every worker of a new daemon, or of a new leader of control, has fed its gauges."""
+PAUSE_SECONDS = 20.0
+"""Whoever has not evaluated for so long has not led control meanwhile."""
+JUDGEMENTS_IN_WAIT = 10
+"""A rule that waits long before it fires or resolves is judged only so often in that time."""
+
+_log = structlog.get_logger("dwd.alerting")
+
+
+class EvaluatorPort(Protocol):
+    """The interface through which the engine evaluates rules."""
+
+    async def evaluate(self, rules: Sequence[Rule]) -> list[RuleResult]:
+        """Judges those of the rules that are due, within `ASK_SECONDS`. What fails is reported as not judged."""
+        ...
+
+
+class Evaluator:
+    """Implements `EvaluatorPort`. The leader of control calls it every few seconds."""
+
+    def __init__(self, history: MetricHistory, clock: Clock) -> None:
+        self._history = history
+        self._clock = clock
+        self._judged: dict[str, float] = {}
+        self._called = self._since = -math.inf
+
+    async def evaluate(self, rules: Sequence[Rule]) -> list[RuleResult]:
+        now = self._clock.monotonic()
+        if now - self._called > PAUSE_SECONDS:
+            self._since, self._judged = now, {}
+        self._called = now
+        due = [rule for rule in rules if _is_due(rule, self._judged.get(rule.name), now)]
+        if not due:
+            return []
+        readings, failures = await self._read(due, now)
+        self._judged.update((rule.name, now) for rule in due)
+        return [RuleResult(rule=rule, findings=await _judge(rule, readings, failures)) for rule in due]
+
+    async def _read(self, rules: Sequence[Rule], now: float) -> tuple[Readings, dict[Span, str]]:
+        """Returns what was read, and why a span could not be."""
+        needs: dict[Span, list[Need]] = defaultdict(list)
+        wanted = (need for rule in rules for need in rule.condition.needs())
+        for need in dict.fromkeys((UPTIME.need(), LEADERLESS.need(), MEMBER_DOWN.need(), *wanted)):
+            needs[need.span].append(need)
+        series: dict[Need, tuple[Series, ...]] = {}
+        silent, failures = set[str](), {}
+
+        async def ask(span: Span) -> None:
+            try:
+                answer = await self._history.ask(tuple(need.query for need in needs[span]), span, now + ASK_SECONDS)
+            except DwError as error:
+                failures[span] = error.message
+            else:
+                series.update(zip(needs[span], answer.results, strict=True))
+                silent.update(answer.unreachable)
+
+        await asyncio.gather(*map(ask, needs))
+        readings = Readings(series=series, now_unix_ms=self._clock.unix_ms(), silent=frozenset(silent))
+        if NOW in failures:
+            return readings, dict.fromkeys(needs, failures[NOW])
+        return _with_nodes(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
+
+
+def _is_due(rule: Rule, judged: float | None, now: float) -> bool:
+    """Periods begin at multiples of their length, so that rules fall due together and share a call."""
+    least = rule.condition.every_seconds
+    every = least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
+    return judged is None or now // every != judged // every
+
+
+def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:
+    members, reporting = MEMBER_DOWN.values(readings), LEADERLESS.values(readings)
+    unready = (
+        key for key, seconds in UPTIME.values(readings).items() if seconds < SETTLE_SECONDS or key not in reporting
+    )
+    return replace(
+        readings,
+        down=frozenset(dict(labels)[NODE] for labels, down in members.items() if down),
+        unready=frozenset(dict(labels)[NODE] for labels in unready),
+        leader_unready=new_leader or not members,
+    )
+
+
+async def _judge(rule: Rule, readings: Readings, failures: dict[Span, str]) -> ConditionResult:
+    spans = {need.span for need in rule.condition.needs()}
+    if failed := spans & failures.keys():
+        return ConditionResult(doubts=tuple(MissingData(reason=failures[span]) for span in failed))
+    try:
+        if spans == {NOW}:
+            await asyncio.sleep(0)
+            return rule.condition.judge(readings)
+        return await asyncio.to_thread(rule.condition.judge, readings)  # days of thousands of devices take long
+    except Exception as error:  # noqa: BLE001 - one rule that trips over its numbers must not silence all others
+        _log.exception("a rule met an unexpected error", rule=rule.name)
+        return ConditionResult(
+            doubts=(MissingData(reason=f"it met an unexpected {type(error).__name__}; see the log"),)
+        )

@@ -1,0 +1,105 @@
+"""Alerts: those that are open and those that were, silences, and the rules."""
+
+from __future__ import annotations
+
+import shlex
+
+from dwd.api.console.options import ROOT
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
+from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import parse_duration
+from dwd.base.units import DAY_MS, format_duration
+
+OPEN_MAX = 200
+RESOLVED_MAX = 20
+HISTORY_DAYS = 7
+
+
+def _matchers(text: str) -> list[str]:
+    """Splits "rule=NodeDown node=n2" as a shell would. Raises InvalidArgument."""
+    try:
+        return shlex.split(text)
+    except ValueError:
+        hint = "write matchers like rule=NodeDown node=n2"
+        raise InvalidArgument("console.matchers", "a quotation mark is not closed", hint=hint) from None
+
+
+async def _open(view: View) -> Values:
+    matchers = _matchers(view.arguments["match"])
+    return {"found": await view.look("Alerts/ListAlerts", matchers=matchers, limit=OPEN_MAX)}
+
+
+async def _silences(view: View) -> Values:
+    return {"silences": (await view.look("Alerts/ListSilences")).silences, "now_unix_ms": view.clock.unix_ms()}
+
+
+async def _resolved(view: View) -> Values:
+    since, matchers = view.clock.unix_ms() - HISTORY_DAYS * DAY_MS, _matchers(view.arguments["match"])
+    found = await view.look("Alerts/ListAlertHistory", since_unix_ms=since, matchers=matchers, limit=RESOLVED_MAX)
+    return {"found": found, "days": HISTORY_DAYS}
+
+
+async def _rules(view: View) -> Values:
+    return {"rules": (await view.look("Alerts/ListAlertRules")).rules}
+
+
+async def _alert(view: View) -> Values:
+    return {"found": await view.look("Alerts/GetAlert", id=view.arguments["alert"])}
+
+
+async def _alert_page(view: View) -> Values:
+    alert = (await view.look("Alerts/GetAlert", id=view.arguments["alert"])).alert
+    labels = {"rule": alert.rule, **dict(sorted(alert.labels.items()))}
+    return {"matchers": shlex.join(f"{name}={value}" for name, value in labels.items() if name != "severity")}
+
+
+async def acknowledge(view: View, form: Arguments) -> Done:
+    await view.call("Alerts/AcknowledgeAlerts", ids=[form["id"]], comment=form["comment"])
+    return Done(message=f"Alert {form['id']} is acknowledged. It escalates no further.")
+
+
+async def _resolve(view: View, form: Arguments) -> Done:
+    await view.call("Alerts/ResolveAlerts", ids=[form["id"]])
+    return Done(message=f"Alert {form['id']} is resolved. It fires anew if its condition still holds.")
+
+
+async def _silence(view: View, form: Arguments) -> Done:
+    seconds, matchers = parse_duration(form["duration"]), _matchers(form["matchers"])
+    made = await view.call("Alerts/AddSilence", matchers=matchers, seconds=seconds, comment=form["comment"])
+    return Done(message=f"Silence {made.id} lasts for {format_duration(seconds)}.")
+
+
+async def _end_silence(view: View, form: Arguments) -> Done:
+    await view.call("Alerts/EndSilence", id=form["id"])
+    return Done(message=f"Silence {form['id']} has ended.")
+
+
+PAGES = (
+    Page(
+        path=f"{ROOT}/alerts",
+        title="Alerts",
+        template="alerts.html",
+        section=Section.WATCH,
+        query=("match",),
+        parts=(
+            Part(name="open", load=_open, seconds=3),
+            Part(name="silences", load=_silences, seconds=10),
+            Part(name="resolved", load=_resolved, seconds=15),
+        ),
+        actions={"acknowledge": acknowledge, "silence": _silence, "end-silence": _end_silence},
+    ),
+    Page(
+        path=f"{ROOT}/alerts/rules",
+        title="Alert rules",
+        template="alert_rules.html",
+        parts=(Part(name="rules", load=_rules, seconds=30),),
+    ),
+    Page(
+        path=f"{ROOT}/alerts/{{alert}}",
+        title="Alert {alert}",
+        template="alert.html",
+        load=_alert_page,
+        parts=(Part(name="alert", load=_alert, seconds=3),),
+        actions={"acknowledge": acknowledge, "resolve": _resolve, "silence": _silence},
+    ),
+)

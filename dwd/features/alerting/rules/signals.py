@@ -1,0 +1,49 @@
+"""Short ways to write the signals of the table, and the signals that several rules share."""
+
+from __future__ import annotations
+
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, MINUTE_SECONDS
+from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit
+from dwd.runtime.observability.query import NODE, Combine, Match, Matcher, Query, Read
+
+MINUTE, HOUR, DAY = MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS
+WEEK = 7 * DAY
+
+
+def level(
+    metric: str,
+    *by: str,
+    unit: Unit = Unit.COUNT,
+    combine: Combine = Combine.MAX,
+    of_leader: bool = False,
+    **where: str,
+) -> Signal:
+    """Returns the signal of where a gauge stands."""
+    query = Query(metric=metric, by=by, combine=combine, where=_matchers(where))
+    return Signal(query=query, unit=unit, of_leader=of_leader)
+
+
+def flag(metric: str, *by: str, combine: Combine = Combine.MAX, of_leader: bool = False, **where: str) -> Signal:
+    """Returns the signal of a gauge that is 1 or 0."""
+    query = Query(metric=metric, by=by, combine=combine, where=_matchers(where))
+    return Signal(query=query, unit=Unit.FLAG, of_leader=of_leader)
+
+
+def gain(metric: str, *by: str, seconds: int, combine: Combine = Combine.SUM, **where: str) -> Signal:
+    """Returns the signal of what a counter gained in so many seconds."""
+    query = Query(
+        metric=metric, read=Read.INCREASE, window_seconds=seconds, by=by, combine=combine, where=_matchers(where)
+    )
+    return Signal(query=query)
+
+
+def _matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
+    """A value with a bar in it names several."""
+    return tuple(Matcher(name, value, Match.PATTERN if "|" in value else Match.EQUAL) for name, value in where.items())
+
+
+UPTIME = level("dwd.process.uptime", NODE, unit=Unit.SECONDS)
+STARTS = gain("dwd.process.starts", NODE, seconds=15 * MINUTE)
+LEADERLESS = level("dwd.raft.leaderless", NODE)
+"""Every node has this series for as long as it reports its state at all."""
+MEMBER_DOWN = flag("dwd.cluster.member.down", MEMBER, of_leader=True)

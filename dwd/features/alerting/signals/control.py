@@ -1,0 +1,87 @@
+"""What the leader of control reports of the whole cluster. It reads only its own copy of control."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from dwd.api.admin.operators import alarm_of_operator
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.features.alerting.signals import gauges
+from dwd.features.alerting.signals.gauges import Values
+from dwd.features.upgrade.core.status import UpgradeStatus, Waits
+from dwd.meta.client import MetaClient
+from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness, OperatorRow
+from dwd.meta.records import Records
+from dwd.net.pki.renewal import WARN, Alarm
+
+STALLS_VERSION = 19
+SAVED_AFTER_MS = 60_000
+"""Shorter stalls are not worth a write."""
+
+
+def of_members(topology: Topology, now_ms: int) -> Values:
+    maintenance, failed_over = absences(topology, AbsenceKind.MAINTENANCE), absences(topology, AbsenceKind.FAILOVER)
+    for row in topology.nodes:
+        member = {"member": row.name}
+        yield gauges.MEMBER_DOWN, row.liveness is Liveness.DOWN, member
+        yield gauges.MEMBER_IN_MAINTENANCE, row.node in maintenance and maintenance[row.node].holds(now_ms), member
+        yield gauges.MEMBER_FAILED_OVER, row.node in failed_over, member
+    yield gauges.VERSIONS, len({row.version_newest for row in topology.nodes}), {}
+
+
+def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
+    """An operator whose certificate ended long ago is not missed, as in `dwctl status`."""
+    for row in rows:
+        recent = now_ms - row.expires_unix_ms < WARN.total_seconds() * 1000
+        yield (
+            gauges.OPERATOR_OVERDUE,
+            recent and alarm_of_operator(row, now_ms) is not Alarm.NONE,
+            {"operator": row.name},
+        )
+
+
+def of_upgrade(standing: UpgradeStatus, now_ms: int) -> Values:
+    yield gauges.UPGRADE_HALTED, standing.waits is Waits.OPERATOR, {}
+    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (standing.since_unix_ms or now_ms)) / 1000, {}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedStalls:
+    since: dict[str, int]
+    """Unix milliseconds, by job and by the progress at which it stands."""
+
+
+class Stalls:
+    """Times how long each job has stood still. A row does not say that, for every renewed lease changes its time.
+
+    `patient` names the kinds of jobs that wait by design. Those count only while they are paused.
+    """
+
+    def __init__(self, patient: Collection[str], meta: MetaClient, clock: Clock) -> None:
+        self._patient, self._meta = patient, meta
+        self._records = Records("job.stalls", SavedStalls, meta=meta, clock=clock)
+        self._since: dict[str, int] = {}
+
+    def of_jobs(self, live: Iterable[JobRow], now_ms: int) -> Values:
+        before, self._since = self._since | self._saved(), {}
+        for row in live:
+            paused, since_ms = row.state is JobState.PAUSED, now_ms
+            if paused or row.kind not in self._patient:
+                place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
+                since_ms = self._since[place] = before.get(place, stamp_ms(row.updated))
+            yield gauges.JOB_STALLED, max(0, now_ms - since_ms) / 1000, {"job_id": job_name(row.job), "kind": row.kind}
+
+    async def save(self, now_ms: int) -> None:
+        """Leaves the long stalls in control for the next leader. Raises what proposing raises."""
+        long = {place: since for place, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
+        if long != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
+            await self._records.put("all", SavedStalls(since=long))
+
+    def _saved(self) -> dict[str, int]:
+        return next((kept.value.since for kept in self._records.known(self._meta.view)), {})

@@ -1,0 +1,89 @@
+"""What every node reports of itself. All of it comes from memory, so no group that hibernates is woken."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from dwd.api.admin.context import DeviceReport
+from dwd.api.admin.rpc.device_state import state_of
+from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
+from dwd.base.work import Work
+from dwd.blocks.healing.walker import Walker
+from dwd.features.alerting.signals import gauges
+from dwd.features.alerting.signals.gauges import Values
+from dwd.net.pki.renewal import Alarm, Life, alarm_of
+from dwd.raft.core.quorum import majority
+from dwd.raft.host.host_view import HostView
+from dwd.runtime.workers import WorkerState, WorkerStatus
+
+DEVICE_STATES = ("failed", "read_only", "hung", "full")
+GROUPS_IN_A_PIECE = 100
+
+
+def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
+    """`uncounted` is the number of shards led here whose blocks have not been counted.
+
+    `dead` is the number of shards without a living replica, which control's leader reports in their place.
+    """
+    leaderless: list[GroupId] = []
+    at_risk = broken = 0
+    for number, group in enumerate(host.groups(), 1):
+        if number % GROUPS_IN_A_PIECE == 0:
+            yield
+        if not host.serves(group) and _is_broken(host, group):
+            broken += 1
+        elif not host.leader_node(group):
+            leaderless.append(group)
+        elif down and host.leads(group):
+            voters = [member.node for member in host.status(group).configuration.voters()]
+            at_risk += len(voters) > sum(node not in down for node in voters) <= majority(len(voters))
+    counts = {
+        gauges.CONTROL_LEADERLESS: not host.leader_node(CONTROL_GROUP),
+        gauges.LEADERLESS: len(leaderless) + dead,
+        gauges.AT_RISK: at_risk,
+        gauges.BROKEN: broken,
+        gauges.UNCOUNTED: uncounted + dead + sum(group_kind(group) == "shard" for group in leaderless),
+        gauges.NODE_FULL: host.full() is not None,
+    }
+    return ((instrument, count, {}) for instrument, count in counts.items())
+
+
+def of_devices(reports: Iterable[DeviceReport]) -> Values:
+    for report in reports:
+        state, _ = state_of(report)
+        for one in DEVICE_STATES:
+            yield gauges.DEVICE_STATE, state == one, {"device": hex_id(report.device), "state": one}
+
+
+def of_blocks(walker: Walker) -> Values:
+    found = walker.counting()
+    yield gauges.BLOCKS_SHORT, found.degraded, {"state": "degraded"}
+    yield gauges.BLOCKS_SHORT, len(found.exposed), {"state": "exposed"}
+    yield gauges.BLOCKS_SHORT, found.unreadable, {"state": "unreadable"}
+
+
+def of_certificate(life: Life, now_ms: int) -> Values:
+    for level in (Alarm.SOON, Alarm.URGENT):
+        yield gauges.CERTIFICATE_OVERDUE, alarm_of(life, now_ms) >= level, {"urgency": level.name.lower()}
+
+
+def of_workers(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values:
+    """Leaves out the workers that were never in trouble, which are nearly all. Adds to `once_paused`."""
+    for worker in workers:
+        paused = worker.state is WorkerState.PAUSED
+        if paused:
+            once_paused.add(worker.name)
+        if worker.name in once_paused:
+            yield gauges.WORKER_PAUSED, paused, {"worker": worker.name}
+        if worker.failures:
+            yield gauges.WORKER_FAILURES, 0 if paused else worker.failures_in_row, {"worker": worker.name}
+
+
+def _is_broken(host: HostView, group: GroupId) -> bool:
+    """A witness serves nothing either, and a replica may have been dropped since the groups were listed."""
+    try:
+        status = host.status(group)
+    except NotFound:
+        return False
+    return status.failed is not None or status.quarantined is not None

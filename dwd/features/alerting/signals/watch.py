@@ -1,0 +1,103 @@
+"""The worker that feeds the gauges of the cluster's state. Scrapes and queries read what it saw last."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.raft_status import not_held
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.features.alerting.signals import control, gauges, node
+from dwd.features.alerting.signals.gauges import Values
+from dwd.features.upgrade.progress import upgrade_progress
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
+from dwd.runtime.observability.metrics import Gauge, Label, Reading
+from dwd.runtime.turns import in_turns
+from dwd.runtime.worker import Progress
+
+SAVE_SECONDS = 1.0
+SILENT_SECONDS = 60.0
+"""After so long, a shard that no node reports counts as dead, although a silent node may hold it."""
+STALE_SECONDS = 60.0
+"""What is older is not reported: a worker that was paused must not go on saying that all is well."""
+
+
+class StateWatch:
+    """Implements `Worker`. Wake it when control changes, so that a node's death shows at once."""
+
+    name = "alerts.signals"
+    idle_seconds = 5.0
+
+    def __init__(self, context: AdminContext, *, patient_jobs: Collection[str]) -> None:
+        self._context = context
+        self._stalls = control.Stalls(patient_jobs, context.meta, context.clock)
+        self._dead_shards = 0
+        self._asked_about: object = None
+        self._unsure_since: float | None = None
+        self._once_paused: set[str] = set()
+        self._seen: Mapping[Gauge, list[tuple[float, Mapping[str, Label]]]] = {}
+        self._seen_at = 0.0
+
+    @contextmanager
+    def exported(self) -> Iterator[None]:
+        """Feeds the gauges meanwhile."""
+        with ExitStack() as stack:
+            for instrument in (*gauges.OF_THE_LEADER, *gauges.OF_EACH_NODE):
+                stack.callback(instrument.watch(partial(self._reading, instrument)))
+            yield
+
+    async def work(self) -> Progress:
+        context, seen = self._context, defaultdict(list)
+        devices = await context.blocks.devices(recount=False)
+        topology, walker = context.meta.view.topology_or_none(), context.healing.walker
+        down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
+        groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted()), self._dead_shards))
+        for instrument, value, labels in (*groups, *node.of_devices(devices), *self._others(topology)):
+            seen[instrument].append((float(value), labels))
+        self._seen, self._seen_at = dict(seen), context.clock.monotonic()
+        if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others
+            await self._find_dead_shards(topology, down)
+            with suppress(DwError, TimeoutError):  # the next round tries again
+                async with asyncio.timeout(SAVE_SECONDS):
+                    await self._stalls.save(context.clock.unix_ms())
+        else:
+            self._dead_shards, self._asked_about, self._unsure_since = 0, None, None
+        return Progress.IDLE
+
+    async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
+        """Asks the living nodes once for each set of dead ones, and again for as long as a shard is missing."""
+        shards = frozenset(one.group for one in topology.shard_map.ranges if down)
+        elsewhere = shards.difference(self._context.host.groups())
+        if self._dead_shards or self._asked_about != (elsewhere, down):
+            living = [row.node for row in topology.nodes if row.node not in down]
+            missing, unsure = await not_held(self._context, elsewhere, living)
+            now = self._context.clock.monotonic()
+            since = now if self._unsure_since is None else self._unsure_since
+            self._unsure_since = since if unsure else None
+            if unsure and now - since < SILENT_SECONDS:
+                self._dead_shards, self._asked_about = min(self._dead_shards, missing), None
+            else:
+                self._dead_shards, self._asked_about = missing, (elsewhere, down)
+
+    def _others(self, topology: Topology | None) -> Values:
+        context, now_ms = self._context, self._context.clock.unix_ms()
+        yield from node.of_blocks(context.healing.walker)
+        yield from node.of_certificate(context.certificate().life, now_ms)
+        yield from node.of_workers(context.workers.snapshot(), self._once_paused)
+        if topology is not None and context.host.leads(CONTROL_GROUP):
+            yield from control.of_members(topology, now_ms)
+            yield from control.of_operators(context.meta.view.operators().operators, now_ms)
+            yield from control.of_upgrade(upgrade_progress(context.meta, context.clock), now_ms)
+            yield from self._stalls.of_jobs(context.jobs.live(), now_ms)
+
+    def _reading(self, instrument: Gauge) -> Reading:
+        deposed = instrument in gauges.OF_THE_LEADER and not self._context.host.leads(CONTROL_GROUP)
+        if deposed or self._context.clock.monotonic() - self._seen_at > STALE_SECONDS:
+            return ()
+        return self._seen.get(instrument, ())

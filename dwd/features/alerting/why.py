@@ -1,0 +1,72 @@
+"""Alerts: what one waits for before it fires, is heard, or ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.why.explanation import Explanation, Reason
+from dwd.api.admin.why.snapshot import ClusterSnapshot
+from dwd.base import subjects
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.units import format_duration
+from dwd.features.alerting.engine.core import events
+from dwd.features.alerting.engine.core.overrides import in_force
+from dwd.features.alerting.engine.core.values import Alert, State
+from dwd.features.alerting.engine.service import AlertSnapshot
+
+
+async def explain(context: AdminContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
+    """`name` is an id like a17, or a rule that has an open alert."""
+    look = await context.alerts.look()
+    try:
+        return explained(look, await context.alerts.find(look, name))
+    except (InvalidArgument, NotFound):
+        return None
+
+
+def explained(look: AlertSnapshot, alert: Alert) -> Explanation:
+    by = alert.resolved_by if alert.state is State.RESOLVED else alert.acknowledged_by
+    standing = f"{alert.severity.name.lower()}, {alert.state}{by and ' by '}{by}"
+    own = (subjects.alert(alert.name),) if alert.number else ()
+    return Explanation(
+        id=alert.name or alert.rule,
+        what="alert",
+        standing=f"{standing}: {events.summary(alert, look.scene.rules)}",
+        reasons=() if alert.state is State.RESOLVED else (*_of_condition(look, alert), *_of_people(look, alert)),
+        subjects=(*own, *events.subjects_of(alert)),
+    )
+
+
+def _of_condition(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+    rule = in_force(look.scene.rules, look.ledger.tunings).get(alert.rule)
+    if rule is None:
+        yield Reason(about="its end", waits_for="the leader of control, because its rule is disabled")
+    elif alert.clear_steady_ms is not None:
+        yield Reason(about="its end", waits_for=f"its cause to stay away for {format_duration(rule.clear_seconds)}")
+    else:
+        if alert.state is State.PENDING:
+            yield Reason(about="its firing", waits_for=f"its cause to last {format_duration(rule.for_seconds)}")
+        what = f"its cause to go away: {alert.explanation.removesuffix('.')}"
+        yield Reason(about="its end", waits_for=what, next=rule.command_of(alert.labels))
+
+
+def _of_people(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+    if not alert.number:
+        return
+    incident = look.incident_of(alert)
+    for one in look.ledger.deliveries.values():
+        if incident is not None and one.dedup_key == incident.dedup_key and one.error:
+            refused = one.dead and not one.due_steady_ms
+            what = f"{'an operator, for it was given up' if refused else 'another attempt'}: {one.error}"
+            yield Reason(about=f"its delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
+    if alert.state is not State.FIRING:
+        return
+    if muted := look.muting.reason(alert):
+        after = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
+        yield Reason(about="its notification", waits_for=f"the end of {muted}", next=after)
+    elif incident is None:
+        yield Reason(about="its notification", waits_for="a channel that takes it", next="dwctl alert channels list")
+    else:
+        told = f"; sent to {', '.join(incident.told)}" if incident.told else ""
+        yield Reason(about="it", waits_for=f"somebody to acknowledge it{told}", next=f"dwctl alert ack {alert.name}")

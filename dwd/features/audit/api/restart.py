@@ -1,0 +1,79 @@
+"""Starts a new audit log after all replicas of the old one were lost."""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.rpc.leaders import stub_of
+from dwd.base.errors import DwError, SafetyRefused, Unavailable
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
+from dwd.base.units import first_few
+from dwd.features.audit.recording.bootstrap import Restart
+from dwd.meta.core.control.queries import GetTopology
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import consensus_pb2 as pb
+from dwd.raft.quorum_loss.plan import decode_report
+
+ACTION = "audit:TrailRestarted"
+FOUNDING_SECONDS = 20.0
+POLL_SECONDS = 0.1
+
+
+async def restart_audit_log(context: AdminContext, reason: str, by: str) -> None:
+    """Returns once the note of the gap is under a signed root. Raises SafetyRefused, Conflict, Unavailable."""
+    restart = Restart(meta=context.meta, clock=context.clock)
+    if (founded := await restart.founded()) is not None:
+        await _require_lost(context)
+        sealed = await context.custody.vault.current()
+        lost = f"its records after {sealed.sealed} are" if sealed.sealed else "all its records are"
+        note = AuditEvent(
+            at_ms=context.clock.unix_ms(),
+            kind=Kind.ADMIN,
+            outcome=Outcome.OK,
+            action=ACTION,
+            user=by,
+            bucket=sealed.bucket,
+            purpose=reason,
+            detail=f"no replica of the earlier trail is left; {lost} in no sealed segment, and lost",
+        )
+        await restart.order(founded, context.node, note)
+    deadline = context.clock.monotonic() + FOUNDING_SECONDS
+    while not context.meta.has_trail() or (founded and restart.count() <= founded.value.restarts):
+        if context.clock.monotonic() > deadline:
+            raise Unavailable("audit.founding", "the new trail is not there yet", hint="see `dwctl worker list`")
+        await asyncio.sleep(POLL_SECONDS)
+    await context.custody.history.reader.root_now()
+
+
+async def _require_lost(context: AdminContext) -> None:
+    rows = (await context.meta.read(GetTopology(), deadline=context.deadline(PEER_SECONDS))).nodes
+    answers = await asyncio.gather(*(_has_replica(context, row.node) for row in rows))
+    names = [(row.name or hex_id(row.node), answer) for row, answer in zip(rows, answers, strict=True)]
+    if holders := [name for name, answer in names if answer]:
+        raise SafetyRefused(
+            "audit.replica_left",
+            f"the trail still has a replica on {first_few(holders)}",
+            hint="if it has no quorum, run `dwctl cluster recover plan`; remove a node whose replica cannot be used",
+        )
+    if silent := [name for name, answer in names if answer is None]:
+        raise SafetyRefused(
+            "audit.node_silent",
+            f"a replica of the trail may be left on {first_few(silent)}, which did not answer",
+            hint="start that node, or run `dwctl node remove NAME --force` if it is gone for good",
+        )
+
+
+async def _has_replica(context: AdminContext, node: NodeId) -> bool | None:
+    """Returns None for a node that does not answer."""
+    if node == context.node:
+        report = context.recovery.report()
+    else:
+        try:
+            stub = stub_of(context, node)
+            reply = await call(stub.Inspect, pb.InspectRequest(), seconds=PEER_SECONDS, mutation=False)
+            report = decode_report(reply.report)
+        except DwError:
+            return None
+    return any(replica.group == AUDIT_GROUP for replica in report.replicas)

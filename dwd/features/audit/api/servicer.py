@@ -1,0 +1,170 @@
+"""The Audit service: messages in, messages out. The work stands in `dwd.features.audit.retention`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import aclosing
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.choices import parse_choice
+from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
+from dwd.base.remarks import kept_remark
+from dwd.features.audit.api.filters import AuditFilters
+from dwd.features.audit.api.messages import PAGE_BYTES_MAX, anchor_message, page_message, query_of
+from dwd.features.audit.api.restart import restart_audit_log
+from dwd.features.audit.recording.quota import shortages
+from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
+from dwd.features.audit.retention.archive import ArchiveState
+from dwd.features.audit.retention.exports import Form, export
+from dwd.features.audit.retention.full_log import PAGE_RECORDS
+from dwd.features.audit.retention.proofs import prove
+from dwd.net.middleware.current import changed
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import audit_pb2 as pb
+from dwd.pb.admin.v1 import audit_pb2_grpc
+from dwd.runtime.turns import in_turns
+
+Context = grpc.aio.ServicerContext[Any, Any]
+LIST_DEFAULT = 100
+FOLLOW_SECONDS = 0.5
+ROOTS_A_MESSAGE = 1_000
+REASON_CHARACTERS_MAX = 500
+
+
+class AuditServicer(audit_pb2_grpc.AuditServicer):
+    """One a node. Streams look at the caller's role again and again, so that they end when it is revoked."""
+
+    def __init__(self, context: AdminContext, operations: Iterable[str]) -> None:
+        self._context, self._custody, self._history = context, context.custody, context.custody.history
+        self._filters = AuditFilters(self._history, operations)
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        audit_pb2_grpc.add_AuditServicer_to_server(self, server)
+
+    async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
+        query = await self._filters.checked(query_of(request.filter, newest_first=request.newest_first))
+        limit = min(_natural(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
+        head, stale = await self._history.head()
+        page = await self._history.query(query, cursor=_natural(request.cursor, "cursor"), limit=limit)
+        made = await in_turns(page_message(page))
+        made.newest, made.stale = head.last, stale
+        return made
+
+    async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
+        query = await self._filters.checked(query_of(request.filter))
+        cursor, peer = _natural(request.cursor, "cursor") or 1, peer_of(context)
+        while True:
+            _ = self._context.role_of(peer)
+            newest = (await self._history.reader.head()).last
+            if cursor > newest:
+                await asyncio.sleep(FOLLOW_SECONDS)
+                continue
+            made = await in_turns(page_message(await self._history.query(query, cursor=cursor)))
+            cursor = made.cursor or max(newest, made.records[-1].sequence if made.records else 0) + 1
+            made.cursor, made.newest = cursor, newest
+            yield made
+
+    async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
+        form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
+        query = await self._filters.checked(query_of(request.filter))
+        async with aclosing(export(self._history, query, form)) as pieces:
+            async for piece in pieces:
+                _ = self._context.role_of(peer)
+                *earlier, last = range(0, len(piece.data) or 1, PAGE_BYTES_MAX)
+                for at in earlier:
+                    yield pb.AuditPiece(data=piece.data[at : at + PAGE_BYTES_MAX])
+                yield pb.AuditPiece(
+                    data=piece.data[last:], records=piece.records, done=piece.done, total=piece.total, stale=piece.stale
+                )
+
+    async def ProveRecord(self, request: pb.ProveRecordRequest, context: Context) -> pb.RecordProof:
+        return pb.RecordProof(proof=(await prove(self._history, _natural(request.sequence, "sequence"))).decode())
+
+    async def GetAuditStatus(self, request: pb.GetAuditStatusRequest, context: Context) -> pb.AuditStatus:
+        return await self._status(self._custody.vault.state())
+
+    async def SealAudit(self, request: pb.SealAuditRequest, context: Context) -> pb.SealAuditReply:
+        reader = self._history.reader
+        if not _natural(request.through, "through"):
+            await reader.root_now()
+        rooted = (await reader.head(fresh=True)).rooted
+        through = min(request.through or rooted, rooted)
+        sealed = await self._custody.archiver.seal(through) if through else 0
+        return pb.SealAuditReply(through=through, sealed=sealed, bucket=self._custody.vault.state().bucket)
+
+    async def HoldAudit(self, request: pb.HoldAuditRequest, context: Context) -> pb.AuditStatus:
+        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
+        state = await self._custody.vault.set_hold(reason)
+        self._context.workers.wake(self._custody.archiver.name)
+        return await self._status(state)
+
+    async def RotateAuditKey(self, request: pb.RotateAuditKeyRequest, context: Context) -> pb.AuditStatus:
+        reader = self._history.reader
+        await reader.rotate_key()
+        changed("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
+        return await self._status(self._custody.vault.state())
+
+    async def RestartAudit(self, request: pb.RestartAuditRequest, context: Context) -> pb.AuditStatus:
+        reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
+        await restart_audit_log(self._context, reason, str(peer_of(context)))
+        self._context.workers.wake(self._custody.archiver.name)
+        return await self._status(self._custody.vault.state())
+
+    async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
+        kind = parse_choice(AnchorKind, request.kind, "kind of anchor", "audit.word")
+        row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
+        return anchor_message(request.name, await self._custody.anchors.add(request.name, row))
+
+    async def RemoveAnchor(self, request: pb.RemoveAnchorRequest, context: Context) -> pb.RemoveAnchorReply:
+        await self._custody.anchors.remove(request.name)
+        return pb.RemoveAnchorReply()
+
+    async def ReadAnchors(self, request: pb.ReadAnchorsRequest, context: Context) -> AsyncIterator[pb.AnchoredRoots]:
+        for kept in await self._custody.anchors.rows():
+            made = pb.AnchoredRoots(anchor=kept.name)
+            try:
+                async with aclosing(self._custody.anchors.held(kept)) as held:
+                    async for number, digest in held:
+                        made.roots.append(f"{number}-{digest.hex()}")
+                        if len(made.roots) == ROOTS_A_MESSAGE:
+                            yield made
+                            made = pb.AnchoredRoots(anchor=kept.name)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                made.error = error.message
+            yield made
+
+    async def _status(self, state: ArchiveState) -> pb.AuditStatus:
+        (head, stale), years = await self._history.head(), self._custody.vault.years()
+        short = shortages(self._context.meta, self._context.clock)
+        return pb.AuditStatus(
+            public_key=(await self._history.reader.public_key()).hex(),
+            newest=head.last,
+            oldest_hot=head.first,
+            roots=head.roots,
+            rooted=head.rooted,
+            sealed=state.sealed,
+            bucket=state.bucket,
+            retention_years=years,
+            hold=state.hold,
+            relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
+            anchors=(anchor_message(kept.name, kept.value) for kept in self._custody.anchors.known()),
+            stale=stale,
+            former_keys=(
+                pb.FormerAuditKey(public_key=one.public.hex(), retired_unix_ms=one.retired_ms)
+                for one in self._history.reader.former_keys()
+            ),
+            shortages=(f"on {name}, {one.reason}" for name, one in short.items()),
+        )
+
+
+def _natural(number: int, name: str) -> int:
+    if number < 0:
+        raise InvalidArgument("audit.negative", f"the {name} is negative", hint="give 0 or more")
+    return number

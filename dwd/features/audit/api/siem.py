@@ -1,0 +1,117 @@
+"""The Siem service: adds, lists, removes and tests the sinks of the audit trail."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.remotes import check_authority
+from dwd.base.errors import Unavailable
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.formats.audit.records import GENESIS, chained
+from dwd.base.ids import CONTROL_GROUP, stamp_of
+from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind, vendor_port
+from dwd.features.audit.siem.defaults import with_message_size, with_port
+from dwd.features.audit.siem.delivery import cluster_name, deliver
+from dwd.features.audit.siem.store import SinkStore
+from dwd.features.audit.siem.tls_stream import client_context
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import siem_pb2 as pb
+from dwd.pb.admin.v1 import siem_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class SiemServicer(siem_pb2_grpc.SiemServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        siem_pb2_grpc.add_SiemServicer_to_server(self, server)
+
+    async def AddSink(self, request: pb.AddSinkRequest, context: Context) -> pb.Sink:
+        head = await self._context.custody.history.reader.head(fresh=True)
+        at_end = Cursor(next=head.last + 1, previous=head.hash, taken_ms=self._context.clock.unix_ms())
+        wished = Sink(
+            name=request.name,
+            kind=parse_kind(request.kind),
+            endpoint=request.endpoint,
+            user=request.user,
+            index=request.index,
+            security_only=request.security_only,
+            message_bytes_max=request.message_bytes_max,
+            networks=tuple(request.networks),
+            authority=request.authority,
+            changed_unix_ms=self._context.clock.unix_ms(),
+            changed_by=str(peer_of(context)),
+            cursor=Cursor(next=head.first) if request.from_start else at_end,
+        )
+        sink = checked(wished, request.secret)
+        check_authority(sink.authority)
+        if sink.kind in OVER_SYSLOG and request.secret:
+            await _check_identity(request.secret)
+        old = next((one for one in await self._store.all() if one.name == sink.name), None)
+        version = self._context.meta.version(CONTROL_GROUP)
+        sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
+        if port := vendor_port(wished):
+            sink = await with_port(sink, port, old)
+        keeps_cursor = not request.from_start
+        kept = await self._store.add(sink, request.secret, replacing=request.replace, keeps_cursor=keeps_cursor)
+        return _info(kept, head.last)
+
+    async def ListSinks(self, request: pb.ListSinksRequest, context: Context) -> pb.ListSinksReply:
+        sinks, last = await self._store.all(), None
+        with suppress(Unavailable):
+            last = (await self._context.custody.history.reader.head()).last if sinks else 0
+        return pb.ListSinksReply(sinks=[_info(sink, last) for sink in sinks])
+
+    async def RemoveSink(self, request: pb.RemoveSinkRequest, context: Context) -> pb.RemoveSinkReply:
+        await self._store.remove(request.name)
+        return pb.RemoveSinkReply()
+
+    async def TestSink(self, request: pb.TestSinkRequest, context: Context) -> pb.TestSinkReply:
+        kept, now_ms = await self._store.find(request.name), self._context.clock.unix_ms()
+        act = AuditEvent(
+            at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.OK, action="siem:Test", user=str(peer_of(context))
+        )
+        record = chained(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(act))
+        receipt = await deliver(kept.value, self._store.secret(kept), [record], cluster_name(self._context.meta.view))
+        return pb.TestSinkReply(failure=receipt.failure)
+
+    @cached_property
+    def _store(self) -> SinkStore:
+        return SinkStore(self._context.meta, self._context.clock, self._context.keyring())
+
+
+async def _check_identity(identity: str) -> None:
+    try:
+        await asyncio.to_thread(client_context, b"", identity)
+    except ssl.SSLError:
+        raise bad_sink("the secret is no certificate with its key", "give both in one PEM file, unencrypted") from None
+
+
+def _info(sink: Sink, last: int | None) -> pb.Sink:
+    return pb.Sink(
+        name=sink.name,
+        kind=sink.kind,
+        endpoint=sink.endpoint,
+        index=sink.index,
+        security_only=sink.security_only,
+        message_bytes_max=sink.message_bytes_max,
+        networks=sink.networks,
+        next_sequence=sink.cursor.next,
+        behind=None if last is None else max(0, last + 1 - sink.cursor.next),
+        failure=sink.cursor.failure,
+        failing_since_unix_ms=sink.cursor.failing_since_ms,
+        changed_unix_ms=sink.changed_unix_ms,
+        changed_by=sink.changed_by,
+    )

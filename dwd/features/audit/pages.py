@@ -1,0 +1,101 @@
+"""The audit trail: how it is kept, its records, and their exports and proofs.
+
+Records are read for each viewer and never live, because every reading of the trail is recorded in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from dwd.api.console.formats import with_query
+from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.lists import ROWS
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import NotFound
+from dwd.base.instants import parse_time
+from dwd.runtime.files import Buffer
+
+TEXTS = ("user", "bucket", "action", "address", "request_id", "kind", "outcome")
+FILTERS = ("since", "until", *TEXTS)
+
+
+def _filter(view: View) -> dict[str, object]:
+    given, now = view.arguments, view.clock.unix_ms()
+    times = {f"{name}_unix_ms": parse_time(given[name], now) for name in ("since", "until") if given[name]}
+    return {**times, **{name: given[name] for name in TEXTS}}
+
+
+async def _status(view: View) -> Values:
+    return {"found": await view.look("Audit/GetAuditStatus")}
+
+
+async def _records(view: View) -> Values:
+    if not view.may("Audit/QueryAudit"):
+        return {"found": None}
+    cursor, kept = view.arguments.number("cursor"), {name: view.arguments[name] for name in FILTERS}
+    found = await view.call("Audit/QueryAudit", filter=_filter(view), newest_first=True, cursor=cursor, limit=ROWS)
+    return {
+        "found": found,
+        "kept": kept,
+        "first": with_query(view.path, **kept) if cursor else "",
+        "later": with_query(view.path, **kept, cursor=found.cursor) if found.cursor else "",
+    }
+
+
+async def _record(view: View) -> Values:
+    sequence = view.arguments.number("record")
+    found = await view.call("Audit/QueryAudit", cursor=sequence, limit=1)
+    if not found.records or found.records[0].sequence != sequence:
+        raise NotFound("audit.no_such_record", f"the trail has no record {sequence}")
+    return {"one": found.records[0]}
+
+
+async def _export(transfer: Transfer) -> Reply:
+    view = transfer.view
+    form = view.arguments["format"] or "jsonl"
+    name = f"audit.{form}"
+
+    async def chunks() -> AsyncGenerator[Buffer, None]:
+        nonlocal name
+        async with aclosing(view.stream("Audit/ExportAudit", filter=_filter(view), format=form)) as pieces:
+            async for piece in pieces:
+                if piece.stale:
+                    name = f"audit-may-lack-newer-records.{form}"
+                if piece.data:
+                    yield piece.data
+
+    stream = chunks()
+    if (first := await anext(stream, None)) is None:
+        return Reply(headers=attachment(name))
+    return Reply(headers=attachment(name), ahead=[first], stream=stream)
+
+
+async def _proof(transfer: Transfer) -> Reply:
+    sequence = transfer.view.arguments.number("record")
+    found = await transfer.view.call("Audit/ProveRecord", sequence=sequence)
+    return Reply(headers=attachment(f"proof-{sequence}.jsonl"), body=found.proof.encode())
+
+
+PAGES = (
+    Page(
+        path="/ui/audit",
+        title="Audit",
+        template="audit.html",
+        section=Section.OPERATE,
+        query=(*FILTERS, "cursor"),
+        load=_records,
+        parts=(Part(name="status", load=_status, seconds=None),),
+        doors=(TransferRoute(method="GET", path="/ui/audit/export", handle=_export, query=(*FILTERS, "format")),),
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/audit/records/{record}",
+        title="Record {record}",
+        template="audit_record.html",
+        load=_record,
+        doors=(TransferRoute(method="GET", path="/ui/audit/records/{record}/proof", handle=_proof),),
+        files=("pages.css",),
+    ),
+)

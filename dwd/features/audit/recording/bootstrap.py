@@ -1,0 +1,136 @@
+"""Creates the audit log's key and Raft group, once, when the control group has reached the required version.
+
+    1. the control leader stores a new key in the control group, and names itself the bootstrap node
+    2. that node creates the audit group, with itself as the only voter
+    3. that node tells the control group that the audit group exists
+
+Invariant: there is never a second group. Only the bootstrap node creates one, which accepts no members or records
+before step 3. So a node that loses its disk before then can start again, and a removed one can be replaced.
+
+A restart undoes step 3 after all replicas were lost. The node then appends its note before it repeats that step.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvariantViolation
+from dwd.base.formats.audit.events import AuditEvent, encode_event
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.base.json_form import to_json
+from dwd.features.audit.recording.core.queries import FormerKey
+from dwd.meta.client import MetaClient
+from dwd.meta.core.audit.commands import FOUNDED_KIND, RENEWAL_VERSION, VERSION, AppendActs
+from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
+from dwd.meta.core.migrations.commands import BY_FOUNDING
+from dwd.meta.records import CALL_SECONDS, Kept, Records
+from dwd.net.keys.keyring import Keyring
+from dwd.raft.core.types import Configuration, Member, MemberRole
+from dwd.runtime.worker import Progress
+
+KEY_KIND = "trail-key"
+NAME = "current"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BootstrapState:
+    node: int
+    at_ms: int
+    former: tuple[FormerKey, ...] = ()
+    restarts: int = 0
+    note: bytes = b""
+    """The event that records a restart. Only batches that were in flight to the lost group can precede it."""
+
+
+class BootstrapHost(Protocol):
+    async def bootstrap(self, group: GroupId, configuration: Configuration) -> None: ...
+
+
+class Bootstrapper:
+    """The worker "audit.found". Changes in the control group wake it."""
+
+    name = "audit.found"
+
+    def __init__(self, *, node: NodeId, meta: MetaClient, host: BootstrapHost, ring: Keyring, clock: Clock) -> None:
+        self._node, self._meta, self._host, self._clock = node, meta, host, clock
+        self._claims = Records(KEY_KIND, BootstrapState, meta=meta, clock=clock, ring=ring)
+        self._groups = Records(FOUNDED_KIND, BootstrapState, meta=meta, clock=clock)
+
+    @property
+    def idle_seconds(self) -> float:
+        return 3600.0 if self._meta.has_trail() else 2.0
+
+    async def work(self) -> Progress:
+        if not self._meta.has_trail() and self._meta.version(CONTROL_GROUP) >= VERSION:
+            await self._found()
+        return Progress.IDLE
+
+    async def _found(self) -> None:
+        own = BootstrapState(node=self._node, at_ms=self._clock.unix_ms())
+        claim = await self._claims.find(NAME)
+        if await self._groups.find(NAME) is not None:  # the local control state was stale
+            return
+        if claim is None or self._meta.view.topology().node(NodeId(claim.value.node)) is None:
+            if not self._meta.leads(CONTROL_GROUP):
+                return
+            secret = None if claim else Ed25519PrivateKey.generate().private_bytes_raw()
+            own = replace(claim.value, node=own.node, at_ms=own.at_ms) if claim else own
+            await self._claims.put(NAME, own, expected=claim.revision if claim else ABSENT, secret=secret)
+        elif claim.value.node != self._node:
+            return
+        else:
+            own = claim.value
+        voter = Member(node=self._node, replica=ReplicaId(self._meta.random_id()), role=MemberRole.VOTER)
+        await self._host.bootstrap(AUDIT_GROUP, Configuration(members=(voter,)))
+        for version in range(max(VERSION, self._meta.version(AUDIT_GROUP)), self._meta.version(CONTROL_GROUP)):
+            await self._meta.set_version(
+                AUDIT_GROUP, version + 1, deadline=self._clock.monotonic() + CALL_SECONDS, by=BY_FOUNDING
+            )
+        if own.note:
+            note = AppendActs(node=self._node, stream=own.at_ms, number=1, acts=(own.note,))
+            await self._meta.trail(note, deadline=self._clock.monotonic() + CALL_SECONDS)
+        await self._groups.put(
+            NAME, BootstrapState(node=own.node, at_ms=own.at_ms, restarts=own.restarts), expected=ABSENT
+        )
+
+
+class Restart:
+    """Requests a new audit group with the same key."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._claims = Records(KEY_KIND, BootstrapState, meta=meta, clock=clock)
+        self._groups = Records(FOUNDED_KIND, BootstrapState, meta=meta, clock=clock)
+
+    def count(self) -> int:
+        """Returns the number of restarts, according to the local copy of the control state."""
+        return sum(kept.value.restarts for kept in self._groups.known(self._meta.view))
+
+    async def founded(self) -> Kept[BootstrapState] | None:
+        """Returns the record of the current group, or None while one is being created. Raises Conflict."""
+        if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
+            raise too_early("a restart of the audit trail", RENEWAL_VERSION)
+        return await self._groups.find(NAME)
+
+    async def order(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:
+        """Requests the restart. The group must have no replica left. Raises Conflict if a newer group exists."""
+        claim = await self._claims.find(NAME)
+        if claim is None:
+            raise InvariantViolation("the audit trail has a group, and no key")
+        new = BootstrapState(
+            node=founder,
+            at_ms=note.at_ms,
+            former=tuple(replace(one, last_root=0) for one in claim.value.former),
+            restarts=founded.value.restarts + 1,
+            note=encode_event(note),
+        )
+        changes = (
+            SetRecord(path=f"{KEY_KIND}/{NAME}", body=to_json(new), expected=claim.revision),
+            SetRecord(path=f"{FOUNDED_KIND}/{NAME}", body=b"", expected=founded.revision),
+        )
+        await self._meta.control(SetRecords(records=changes), deadline=self._clock.monotonic() + CALL_SECONDS)

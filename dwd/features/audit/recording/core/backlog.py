@@ -1,0 +1,130 @@
+"""The acts of one node that the trail does not have yet, in batches, oldest first.
+
+Invariants:
+* a batch does not change once it is closed, and only the newest is open;
+* an act that finds no room is counted, in a batch that stands where the act would have stood.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from dwd.base.clock import Clock
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.units import KIB, MIB
+
+BATCH_BYTES = 256 * KIB
+"""A batch is closed by the act that takes it past this."""
+HELD_BYTES_MAX = 8 * MIB
+BACKLOG_BYTES_MAX = 256 * MIB
+"""The first limit is for memory alone, the second for memory and disk."""
+LOST_ACTION = "audit:ActsLost"
+CRASH_ACTION = "audit:ActsMayBeLost"
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class Batch:
+    """The trail knows a batch by its stream and its number. Each start of the daemon begins a new stream."""
+
+    stream: int
+    number: int
+    since_ms: int
+    acts: list[bytes] = field(default_factory=list)
+    """Empty while the batch is on disk alone."""
+    count: int = 0
+    size: int = 0
+    closed: bool = False
+    lost: int = 0
+    """If this is not zero, the batch's one act tells of so many lost ones."""
+    saved: bool = False
+    """The disk has the batch as it is now."""
+
+
+class Backlog:
+    def __init__(self, stream: int, clock: Clock, *, bytes_max: int = BACKLOG_BYTES_MAX) -> None:
+        self._stream, self._clock, self._bytes_max = stream, clock, bytes_max
+        self.batches = deque[Batch]()
+        self.count = 0
+        self._number = self._size = self._held = 0
+
+    def adopt(self, batches: Iterable[Batch]) -> None:
+        """Takes in the batches that earlier runs left on disk. Call it first."""
+        for batch in batches:
+            self.batches.append(batch)
+            self.count += batch.count
+            self._size += batch.size
+
+    def add(self, act: bytes) -> Batch | None:
+        """Returns the batch that took the act, or None if there is no room."""
+        if self._size >= self._bytes_max or self._held >= HELD_BYTES_MAX:
+            return None
+        batch = self._open(for_losses=False)
+        self._append(batch, act)
+        batch.closed = batch.size >= BATCH_BYTES
+        return batch
+
+    def lose(self) -> None:
+        """Counts an act that found no room."""
+        batch = self._open(for_losses=True)
+        batch.lost += 1
+        self._take_out(batch)
+        batch.acts, batch.count, batch.size = [], 0, 0
+        self._append(batch, lost_events(batch.lost, batch.since_ms, "the spool of the node was full"))
+
+    def release(self, batch: Batch) -> None:
+        """Frees the memory of a batch that is closed and saved."""
+        if batch.acts and batch.closed and batch.saved:
+            self._held -= batch.size
+            batch.acts = []
+
+    def pop(self) -> None:
+        """Forgets the oldest batch."""
+        self._take_out(self.batches.popleft())
+
+    def _open(self, *, for_losses: bool) -> Batch:
+        if self.batches:
+            newest = self.batches[-1]
+            if not newest.closed and bool(newest.lost) == for_losses:
+                return newest
+            newest.closed = True
+        self._number += 1
+        self.batches.append(Batch(stream=self._stream, number=self._number, since_ms=self._clock.unix_ms()))
+        return self.batches[-1]
+
+    def _append(self, batch: Batch, act: bytes) -> None:
+        batch.acts.append(act)
+        batch.saved = False
+        batch.count += 1
+        batch.size += len(act)
+        self.count += 1
+        self._size += len(act)
+        self._held += len(act)
+
+    def _take_out(self, batch: Batch) -> None:
+        self.count -= batch.count
+        self._size -= batch.size
+        self._held -= batch.size if batch.acts else 0
+
+
+def lost_events(count: int, since_ms: int, why: str) -> bytes:
+    """Returns the act that stands in the trail for lost ones. A count of zero says that the number is not known."""
+    detail = f"{count or 'an unknown number of'} acts were lost: {why}"
+    return encode_event(
+        AuditEvent(at_ms=since_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=LOST_ACTION, detail=detail)
+    )
+
+
+def crash_note(now_ms: int) -> AuditEvent:
+    """Returns the act with which a daemon begins after a crash."""
+    detail = (
+        "the daemon of this node did not stop in order: acts of about its last second, queries that ran, and the "
+        "counts of refusals of its last minute may be missing"
+    )
+    return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
+
+
+def worker_crash_note(now_ms: int, number: int) -> AuditEvent:
+    detail = f"gateway worker {number} of this node did not stop in order: its last refusals may be missing"
+    return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)

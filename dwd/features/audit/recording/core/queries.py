@@ -1,0 +1,68 @@
+"""What can be asked of the trail, and what it answers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.formats.audit.events import AuditEvent
+from dwd.base.formats.audit.records import GENESIS, Record
+
+MATCHED = ("user", "bucket", "action", "outcome", "address", "request_id", "kind", "credential")
+"""The fields that a query compares with those of an act."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Head:
+    """How far the trail reaches."""
+
+    first: int = 1
+    """The oldest record that is not trimmed. It is `last + 1` if there is none."""
+    last: int = 0
+    hash: bytes = GENESIS
+    """The hash of the record `last`."""
+    roots: int = 0
+    """The number of the newest signed root."""
+    rooted: int = 0
+    """The last record that a signed root covers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FormerKey:
+    """A key that has signed the trail, and was replaced."""
+
+    public: bytes
+    retired_ms: int
+    last_root: int | None = None
+    """Its signature of a later root is a forgery. This is None for a moment during the rotation."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Query:
+    """Selects the records whose acts equal it in every text that is not empty."""
+
+    since_ms: int = 0
+    until_ms: int = 0
+    """The act's time is at least `since_ms` and below `until_ms`. Zero sets no end."""
+    user: str = ""
+    bucket: str = ""
+    action: str = ""
+    outcome: str = ""
+    address: str = ""
+    request_id: str = ""
+    kind: str = ""
+    credential: str = ""
+    target_prefix: str = ""
+    newest_first: bool = False
+
+    def selects(self, act: AuditEvent) -> bool:
+        if act.at_ms < self.since_ms or 0 < self.until_ms <= act.at_ms:
+            return False
+        same = all(getattr(self, name) in ("", getattr(act, name)) for name in MATCHED)
+        return same and act.target.startswith(self.target_prefix)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Page:
+    records: tuple[Record, ...]
+    cursor: int
+    """Where the next page begins, or 0 after the last. A page may be short, even empty, and not be the last."""

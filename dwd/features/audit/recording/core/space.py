@@ -1,0 +1,68 @@
+"""Decides whether the trail may grow on a node, by its quota and by the free space of the node's data disk."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.base.units import GIB, MIB, format_bytes
+
+ANONYMOUS_SHARE = 0.8
+"""Anonymous requests may use so much of the quota. They can thus never lock known callers out of a bucket."""
+
+
+class Limit(IntEnum):
+    """Whose audited requests are refused."""
+
+    NONE = 0
+    ANONYMOUS = 1
+    EVERYBODY = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Usage:
+    """The bytes of one node's replica, and of the file system below it."""
+
+    used: int
+    reusable: int
+    """Pages that trimming has freed. They take new records, though the file system counts them as used."""
+    free: int
+    total: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shortage:
+    """What one node lacks. `voters` is the number of the trail's voters as that node knows it."""
+
+    limit: int = 0
+    reason: str = ""
+    voters: int = 1
+
+
+def reserve_of(total: int) -> int:
+    """Returns the free bytes that are kept for control, the shards and their logs."""
+    return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))
+
+
+def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
+    """Returns the limit and its reason. Without a quota the trail may take half of the file system."""
+    quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
+    if usage.used >= quota:
+        return Limit.EVERYBODY, f"the trail has reached its quota of {format_bytes(quota)}"
+    # The log needs real space even while the database has free pages.
+    if usage.free + min(usage.reusable, reserve // 2) < reserve:
+        return Limit.EVERYBODY, f"the data disk is down to its reserve of {format_bytes(reserve)}"
+    if usage.used >= ANONYMOUS_SHARE * quota:
+        return Limit.ANONYMOUS, f"the trail is near its quota of {format_bytes(quota)}"
+    if usage.free < 2 * reserve + usage.used:
+        return Limit.ANONYMOUS, "the data disk has no room for a snapshot of the trail beside its reserve"
+    return Limit.NONE, ""
+
+
+def limit_of(shortages: Sequence[Shortage]) -> Limit:
+    """Returns the limit of the cluster. Known callers go on while the full voters are a minority."""
+    full = [one for one in shortages if one.limit >= Limit.EVERYBODY]
+    if full and 2 * len(full) >= max(one.voters for one in full):
+        return Limit.EVERYBODY
+    return Limit.ANONYMOUS if shortages else Limit.NONE

@@ -1,0 +1,38 @@
+"""The audit level of a bucket: which access to its objects is recorded."""
+
+from __future__ import annotations
+
+from dwd.base.formats.compliance import Framework
+from dwd.base.settings.declaration import Level, Setting, Stored
+from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.kinds import OneOf
+from dwd.net.middleware.request import Audit
+
+BUCKETS_KEPT_MAX = 4_096
+_FAIL_CLOSED = frozenset({Framework.HIPAA, Framework.PCI})
+
+OBJECTS = Setting(
+    name="audit.objects",
+    kind=OneOf({level.name.lower(): level for level in Audit}),
+    default=Audit.OFF,
+    per=Level.BUCKET,
+    affects="The audit trail records no access to objects, the writes and deletions, or all access. With strict it "
+    "records all, and requests are refused while their records cannot be made durable. HIPAA, PCI-DSS and the classes "
+    "PHI and PCI force strict, whatever is set here.",
+)
+
+
+class Levels:
+    """Remembers the level of each bucket until the settings are another object."""
+
+    def __init__(self) -> None:
+        self._stored: Stored | None = None
+        self._known: dict[str, Audit] = {}
+
+    def of(self, stored: Stored, bucket: str) -> Audit:
+        if stored is not self._stored or len(self._known) >= BUCKETS_KEPT_MAX:
+            self._stored, self._known = stored, {}
+        if (level := self._known.get(bucket)) is None:
+            forced = frameworks_of(stored, bucket) & _FAIL_CLOSED
+            level = self._known[bucket] = Audit.STRICT if forced else OBJECTS.of(stored, bucket=bucket)
+        return level

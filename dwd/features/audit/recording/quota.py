@@ -1,0 +1,93 @@
+"""Watches the trail's size and this node's data disk, and knows whose audited requests must be refused.
+
+A voter that is short of space says so in a record of control, and every node reads those from its own copy. A node
+also heeds its own disk, which holds its spool. So the limit needs no quorum, and costs a request no call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import OrWord, Size
+from dwd.base.units import MIB, TIB
+from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
+from dwd.meta.client import MetaClient
+from dwd.meta.core.audit.rows import AuditLogSize, audit_log_size
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.records import Records
+from dwd.meta.store.databases import Readable
+from dwd.runtime.worker import Progress
+
+KIND = "audit.shortage"
+
+QUOTA: Setting[int | None] = Setting(
+    name="audit.quota",
+    kind=OrWord(Size(least=MIB, most=64 * TIB), "auto"),
+    default=None,
+    affects="The audit trail's database may grow to this size on each voter; auto is half of the data disk. At 80 % "
+    "anonymous and presigned requests to audited buckets are refused, and at 100 % all access to their objects.",
+)
+
+
+def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
+    """Returns what the voters that are up lack, by their names, as this node's copy of control has it."""
+    told = {kept.name: kept.value for kept in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)}
+    nodes = meta.view.topology().nodes if told else ()
+    return {
+        row.name or hex_id(row.node): told[hex_id(row.node)]
+        for row in nodes
+        if row.liveness is Liveness.UP and hex_id(row.node) in told
+    }
+
+
+class Quota:
+    """Worker "audit.quota", on every node. `disk` blocks, and returns the free and the total bytes."""
+
+    name = "audit.quota"
+    idle_seconds = 2.0
+
+    def __init__(
+        self, *, node: NodeId, meta: MetaClient, databases: Readable, disk: Callable[[], tuple[int, int]], clock: Clock
+    ) -> None:
+        self._node, self._meta, self._databases, self._disk, self._clock = node, meta, databases, disk, clock
+        self._records = Records(KIND, Shortage, meta=meta, clock=clock)
+        self._limit = Limit.NONE
+        self._position, self._size = 0, AuditLogSize()
+
+    def limit(self) -> Limit:
+        """Answers from memory."""
+        return self._limit
+
+    async def work(self) -> Progress:
+        topology = self._meta.view.topology_or_none()
+        if topology is None or not self._meta.has_trail():
+            return Progress.IDLE
+        size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
+        usage = Usage(used=size.used, reusable=size.reusable, free=free, total=total)
+        own, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
+        self._limit = max(own, limit_of(list(shortages(self._meta, self._clock).values())))
+        told = {kept.name: kept.value for kept in self._records.known(self._meta.view)}
+        name = hex_id(self._node)
+        if own and self._node in size.voters:
+            shortage = Shortage(limit=int(own), reason=reason, voters=len(size.voters))
+            if told.get(name) != shortage:
+                await self._records.put(name, shortage)
+        elif name in told:
+            await self._records.remove(name)
+        for removed in told.keys() - {hex_id(row.node) for row in topology.nodes}:
+            await self._records.remove(removed)
+        return Progress.IDLE
+
+    def _measure(self) -> AuditLogSize:
+        """Reads the replica only after it has changed. A node without a database has the size zero."""
+        if (position := self._meta.position(AUDIT_GROUP)) != self._position:
+            self._size = AuditLogSize()
+            with suppress(Unavailable):
+                self._size, self._position = self._databases.readers(AUDIT_GROUP).inside(audit_log_size), position
+        return self._size

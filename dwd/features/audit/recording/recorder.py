@@ -1,0 +1,315 @@
+"""Brings the acts of this node into the trail: in batches, in order, and each once.
+
+One task sends a batch at a time, and goes on trying until the trail has it. Another writes to the spool whatever has
+to wait. Neither is a worker, because no operator may pause them, and neither runs while nothing happens.
+
+Hazard: a crash loses the acts that were noted, and neither committed nor spooled yet. That is about a second at most.
+The next start tells the trail so.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Protocol
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, StorageFailed
+from dwd.base.formats.audit.events import AuditEvent, decode_event, encode_event
+from dwd.base.ids import NodeId
+from dwd.features.audit.recording import metrics
+from dwd.features.audit.recording.core.backlog import BACKLOG_BYTES_MAX, Backlog, Batch, crash_note, lost_events
+from dwd.features.audit.recording.core.status import RecorderStatus, unavailable
+from dwd.features.audit.recording.spool import Spool
+from dwd.meta.core.audit.commands import AppendActs
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import INTEGER_MAX
+from dwd.runtime.tasks import Tasks
+
+LINGER_SECONDS = 0.25
+"""A batch for which nobody waits stays open for so long."""
+GLANCE_SECONDS = 0.001
+QUIET_GLANCES = 5
+GATHER_SECONDS_MAX = 0.05
+"""In a burst, a batch stays open until so many glances in a row find no new caller, and at most for so long."""
+RECORD_SECONDS = 5.0
+"""`record` waits so long. A batch that has been on its way for longer makes the trail unavailable."""
+UNAVAILABLE_SECONDS = 1.0
+"""`record` waits so long for an unavailable trail to come back."""
+TICK_SECONDS = 0.05
+"""Either wait may end so much sooner, because a timer for each caller costs more than encoding its act."""
+RETRY_SECONDS = 0.25
+SAVE_SECONDS = 0.5
+BATCHES_UNSAVED_MAX = 2
+"""The backlog is written to disk when a batch has waited for that long, or when it has more batches than this."""
+LAST_SECONDS = 0.5
+"""A node that stops waits so long for the trail, and then spools the rest."""
+
+_log = structlog.get_logger("dwd.audit")
+
+
+class Appender(Protocol):
+    """What the recorder needs of `MetaClient`."""
+
+    def has_trail(self) -> bool: ...
+
+    def random_id(self) -> int: ...
+
+    async def trail(self, command: AppendActs, *, deadline: float) -> Receipt: ...
+
+
+class _Waiting:
+    """The callers that wait for one batch. Those whose time is up in the same tick share a timer."""
+
+    def __init__(self) -> None:
+        self.count, self._done = 0, False
+        self._alarms: dict[float, tuple[asyncio.Event, asyncio.TimerHandle]] = {}
+
+    async def wait(self, seconds: float) -> bool:
+        """Returns whether the batch was delivered in time."""
+        loop = asyncio.get_running_loop()
+        tick = (loop.time() + seconds) // TICK_SECONDS
+        if tick not in self._alarms:
+            self._alarms[tick] = asyncio.Event(), loop.call_later(seconds, self._ring, tick)
+        await self._alarms[tick][0].wait()
+        return self._done
+
+    def finish(self) -> None:
+        self._done = True
+        for tick in list(self._alarms):
+            self._ring(tick)
+
+    def _ring(self, tick: float) -> None:
+        event, timer = self._alarms.pop(tick)
+        timer.cancel()
+        event.set()
+
+
+class Recorder:
+    """Implements `Trail`, inside `running`. Call `wake` whenever control has changed."""
+
+    def __init__(
+        self, *, node: NodeId, meta: Appender, spool: Spool, clock: Clock, bytes_max: int = BACKLOG_BYTES_MAX
+    ) -> None:
+        self._node, self._meta, self._spool, self._clock = node, meta, spool, clock
+        self._backlog = Backlog(meta.random_id(), clock, bytes_max=bytes_max)
+        self._waiting: dict[Batch, _Waiting] = {}
+        self._crowded = False
+        self._sending_since: float | None = None
+        self._on_disk: set[Batch] = set()
+        self._lost = 0
+        self._disk_fails = False
+        self._stirred, self._filled, self._stopping = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    @asynccontextmanager
+    async def running(self, on_fatal: Callable[[BaseException], None]) -> AsyncIterator[None]:
+        """Raises what reading the spool raises."""
+        found = await asyncio.to_thread(self._spool.found, self._clock.unix_ms())
+        self._backlog.adopt(found)
+        self._on_disk.update(found)
+        if await asyncio.to_thread(self._spool.was_running):
+            self.note(crash_note(self._clock.unix_ms()))
+        else:
+            await self._mark(self._spool.mark_running)
+        async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
+            sending = tasks.spawn(self._keep_sending(), name="send")
+            saving = tasks.spawn(self._keep_saving(), name="save")
+            try:
+                yield
+            finally:
+                if self.available():
+                    with suppress(DwError):
+                        await self.flush(LAST_SECONDS)
+                sending.cancel()
+                self._stopping.set()
+                self._filled.set()
+                await asyncio.wait({saving})
+                if all(batch.saved for batch in self._backlog.batches):
+                    await self._mark(self._spool.mark_stopped)
+
+    def note(self, act: AuditEvent | bytes) -> None:
+        if self._add(act) is None:
+            self._backlog.lose()
+            self._count_lost(1, "overflow")
+
+    async def record(self, act: AuditEvent | bytes) -> None:
+        if self._is_stalled():  # the act stays out of the spool: its caller is about to be refused
+            await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
+        batch = self._add(act)
+        if batch is None:
+            raise unavailable("the spool of this node is full")
+        await self._wait_for(batch, RECORD_SECONDS)
+
+    def available(self) -> bool:
+        return not self._is_stalled() and self._meta.has_trail()
+
+    async def flush(self, seconds: float = RECORD_SECONDS) -> None:
+        """Returns once the trail has all that was noted here. Raises Unavailable."""
+        if self._backlog.batches:
+            await self._wait_for(self._backlog.batches[-1], seconds)
+
+    def wake(self) -> None:
+        self._stirred.set()
+
+    def standing(self) -> RecorderStatus:
+        batches, exists = self._backlog.batches, self._meta.has_trail()
+        return RecorderStatus(
+            exists=exists,
+            stalled=exists and self._is_stalled(),
+            waiting=self._backlog.count,
+            behind_seconds=max(0, self._clock.unix_ms() - batches[0].since_ms) / 1000 if batches else 0.0,
+            lost=self._lost,
+        )
+
+    async def _mark(self, change: Callable[[], None]) -> None:
+        """A full disk must not keep the daemon from starting."""
+        try:
+            await asyncio.to_thread(change)
+        except DwError as error:
+            _log.error("the audit trail may not hear of a crash of this node", code=error.code, error=error.message)
+
+    def _add(self, act: AuditEvent | bytes) -> Batch | None:
+        batch = self._backlog.add(act if isinstance(act, bytes) else encode_event(act))
+        if batch is not None and (batch.count == 1 or batch.closed):
+            self._stirred.set()
+            self._filled.set()
+        return batch
+
+    def _is_stalled(self) -> bool:
+        return self._sending_since is not None and self._clock.monotonic() - self._sending_since >= RECORD_SECONDS
+
+    async def _wait_for(self, batch: Batch, seconds: float) -> None:
+        waiting = self._waiting.get(batch)
+        if waiting is None:
+            waiting = self._waiting[batch] = _Waiting()
+            self._stirred.set()
+        waiting.count += 1
+        if not await waiting.wait(seconds):
+            raise unavailable(exists=self._meta.has_trail())
+
+    async def _keep_sending(self) -> None:
+        batches = self._backlog.batches
+        while True:
+            while not batches:
+                await self._rest(None)
+            batch = batches[0]
+            await self._gather(batch)
+            batch.closed, self._sending_since = True, self._clock.monotonic()
+            await self._deliver(batch)
+            self._backlog.pop()
+            self._sending_since = None
+            waiting = self._waiting.pop(batch, None)
+            self._crowded = waiting is not None and waiting.count > 1
+            if waiting is not None:
+                waiting.finish()
+
+    async def _gather(self, batch: Batch) -> None:
+        """Leaves a batch open for further acts, for as long as that is worth it."""
+        age = min(max(0, self._clock.unix_ms() - batch.since_ms) / 1000, LINGER_SECONDS)
+        began = self._clock.monotonic() - age
+        while not batch.closed and batch not in self._waiting:
+            left = began + LINGER_SECONDS - self._clock.monotonic()
+            if left <= 0 or not await self._rest(left):
+                return
+        if self._crowded and (waiting := self._waiting.get(batch)):
+            await self._gather_burst(batch, waiting, until=began + GATHER_SECONDS_MAX)
+
+    async def _gather_burst(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
+        """A commit costs as much as many requests, so it waits for those that are still coming (ADR 0144).
+
+        A glance takes a whole turn of the event loop. So a busy node waits longer than an idle one.
+        """
+        quiet = 0
+        while quiet < QUIET_GLANCES and not batch.closed and self._clock.monotonic() < until:
+            callers = waiting.count
+            await asyncio.sleep(GLANCE_SECONDS)
+            quiet = quiet + 1 if waiting.count == callers else 0
+
+    async def _rest(self, seconds: float | None) -> bool:
+        """Returns whether something happened before the time was up."""
+        self._stirred.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._stirred.wait()
+        return self._stirred.is_set()
+
+    async def _deliver(self, batch: Batch) -> None:
+        acts, told = batch.acts, False
+        while True:
+            while not self._meta.has_trail():
+                await self._rest(None)
+            try:
+                acts = acts or await self._read(batch)
+                command = AppendActs(node=self._node, stream=batch.stream, number=batch.number, acts=tuple(acts))
+                await self._meta.trail(command, deadline=self._clock.monotonic() + RECORD_SECONDS)
+            except DwError as error:
+                if isinstance(error, InvalidArgument):
+                    acts = [self._sound(act) for act in acts]
+                if not told:
+                    _log.warning("acts wait for the audit trail", code=error.code, error=error.message)
+                told = True
+                await asyncio.sleep(RETRY_SECONDS)
+            else:
+                metrics.RECORDED.add(len(acts))
+                return
+
+    async def _read(self, batch: Batch) -> list[bytes]:
+        try:
+            return await asyncio.to_thread(self._spool.read, batch)
+        except (Corrupt, StorageFailed):
+            self._count_lost(batch.count or 1, "damaged")
+            return [lost_events(batch.count, batch.since_ms, "a file of the node's spool was damaged")]
+
+    def _sound(self, act: bytes) -> bytes:
+        """Returns the act, or a note of its loss. One malformed act must not hold up all that follow."""
+        with suppress(Corrupt):
+            if decode_event(act).at_ms <= INTEGER_MAX:
+                return act
+        self._count_lost(1, "damaged")
+        return lost_events(1, self._clock.unix_ms(), "it was malformed")
+
+    def _count_lost(self, count: int, reason: str) -> None:
+        if not self._lost:
+            _log.error("acts are lost to the audit trail", reason=reason)
+        self._lost += count
+        metrics.LOST.add(count, reason=reason)
+
+    async def _keep_saving(self) -> None:
+        batches = self._backlog.batches
+        while not self._stopping.is_set():
+            if not batches and not self._on_disk:
+                self._filled.clear()
+                await self._filled.wait()
+            oldest = batches[0] if batches else None
+            with suppress(TimeoutError):
+                async with asyncio.timeout(SAVE_SECONDS):
+                    await self._stopping.wait()
+            await self._save(write=len(batches) > BATCHES_UNSAVED_MAX or oldest in batches)
+        await self._save(write=True)
+
+    async def _save(self, *, write: bool) -> None:
+        """Removes the files of batches that were sent, and writes those that wait. A failing disk stops nothing."""
+        try:
+            for batch in self._on_disk.difference(self._backlog.batches):
+                await asyncio.to_thread(self._spool.remove, batch)
+                self._on_disk.remove(batch)
+            for batch in list(self._backlog.batches) if write else ():
+                await self._write(batch)
+        except DwError as error:
+            if not self._disk_fails:
+                _log.error("acts for the audit trail wait in memory only", code=error.code, error=error.message)
+            self._disk_fails = True
+        else:
+            self._disk_fails = False
+
+    async def _write(self, batch: Batch) -> None:
+        if not batch.saved:
+            self._on_disk.add(batch)
+            written = batch.count, batch.lost
+            await asyncio.to_thread(self._spool.write, batch, list(batch.acts))
+            batch.saved = written == (batch.count, batch.lost)
+        if batch.acts and batch in self._backlog.batches:
+            self._backlog.release(batch)

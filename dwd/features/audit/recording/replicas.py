@@ -1,0 +1,195 @@
+"""Asks the replicas of the trail, and believes an answer when two of them give it.
+
+Each replica checks what it reads against the chain. That does not show a forger who has computed the hashes anew on
+one disk, but a second replica does. Whoever meets a wrong replica has all of them scanned and compared, and the
+group's leader then replaces the wrong one (`dwd.meta.workers.checkpoint`).
+
+Hazard: when only one replica answers, its own check is all there is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Hashable, Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import TypeVar
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, DwError, NotFound
+from dwd.base.ids import AUDIT_GROUP, LogIndex, NodeId, hex_id
+from dwd.features.audit.recording import metrics
+from dwd.features.audit.recording.core.status import unavailable
+from dwd.meta.client import MetaClient
+from dwd.meta.core.audit.commands import GetTrailHead, TrailCommand, TrailHead
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.query import StaleQuery
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.local import LocalGroups
+from dwd.meta.peers import Peers
+
+A = TypeVar("A")
+
+ASK_SECONDS = 5.0
+"""One replica gets so long."""
+CALL_SECONDS = 10.0
+SUSPECT_SECONDS = 60.0
+"""A node has the replicas scanned at most so often."""
+
+_log = structlog.get_logger("dwd.audit")
+
+
+class Replicas:
+    """`suspect` has one node scan its replica, and compare all replicas if it leads."""
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        meta: MetaClient,
+        local: LocalGroups,
+        peers: Peers,
+        suspect: Callable[[NodeId, str], Awaitable[None]],
+        clock: Clock,
+    ) -> None:
+        self._node, self._meta, self._local, self._peers = node, meta, local, peers
+        self._suspect, self._clock = suspect, clock
+        self._index = LogIndex(0)
+        """No answer is older than this, which is the newest that was seen."""
+        self._holders: tuple[NodeId, ...] = ()
+        self._suspected_at = float("-inf")
+
+    async def head(self, *, fresh: bool = False) -> TrailHead:
+        """Returns the head of the nearest sound replica. Raises Unavailable, Corrupt."""
+        return (await self._nearest(fresh=fresh))[1]
+
+    async def furthest(self, *, fresh: bool = False) -> TrailHead:
+        """Returns the longer of two replicas' heads, so that one whose end was cut off hides nothing."""
+        nearest, head = await self._nearest(fresh=fresh)
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        for node in self._holding():
+            if node != nearest:
+                with suppress(DwError):
+                    other = await self._ask(node, GetTrailHead(index_min=head.index), deadline)
+                    self._index = max(self._index, other.index)
+                    return other if other.last > head.last else head
+        return head
+
+    async def agreed(
+        self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
+    ) -> A:
+        """Returns an answer whose gist two replicas agree on. Call it after `head`, with a question that ends there.
+
+        The second replica is asked the `brief` form, whose answer has the same gist. Raises Unavailable, Corrupt, and
+        NotFound when records were trimmed meanwhile.
+        """
+        deadline, nodes = self._clock.monotonic() + CALL_SECONDS, self._holding()
+        answers: dict[NodeId, A] = {}
+        failures: dict[NodeId, DwError] = {}
+
+        async def ask(node: NodeId, asked: StaleQuery[A]) -> None:
+            try:
+                answers[node] = await self._ask(node, asked, deadline)
+            except DwError as error:
+                failures[node] = error
+
+        pair = list(islice(nodes, 2))
+        await asyncio.gather(
+            *(ask(node, asked) for node, asked in zip(pair, (question, brief or question), strict=False))
+        )
+        if len(answers) > 1 and len(set(map(gist, answers.values()))) == 1:
+            return answers[pair[0]]
+        for node in (*(one for one in pair[1:] if brief and one in answers), *nodes):
+            answers.pop(node, None)
+            await ask(node, question)
+            if node in answers and sum(gist(one) == gist(answers[node]) for one in answers.values()) > 1:
+                await self._mind(failures, differ=len(set(map(gist, answers.values()))) > 1)
+                return answers[node]
+        await self._mind(failures, differ=len(answers) > 1)
+        if len(answers) > 1:
+            raise broken("its replicas give different answers, and no two agree")
+        if not answers:
+            raise _failure(failures)
+        return next(iter(answers.values()))
+
+    async def propose(self, command: TrailCommand) -> Receipt:
+        """Later answers include the command."""
+        receipt = await self._meta.trail(command, deadline=self._clock.monotonic() + CALL_SECONDS)
+        self._index = max(self._index, receipt.index)
+        return receipt
+
+    async def doubt(self, why: str) -> None:
+        """Has the replicas scanned and compared."""
+        metrics.CHAIN_BREAKS.add()
+        if self._clock.monotonic() - self._suspected_at < SUSPECT_SECONDS:
+            return
+        self._suspected_at = self._clock.monotonic()
+        _log.error("a replica of the audit trail is wrong", why=why)
+
+        async def tell(node: NodeId) -> None:
+            with suppress(DwError):  # it scans by itself when it starts
+                await self._suspect(node, why)
+
+        await asyncio.gather(*map(tell, {self._node, *self._holding()}))
+
+    async def _nearest(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
+        if not self._meta.has_trail():
+            raise unavailable(exists=False)
+        floor, deadline = self._index, self._clock.monotonic() + CALL_SECONDS
+        failures: dict[NodeId, DwError] = {}
+        for node in self._anybody():
+            try:
+                head = await self._ask(node, GetTrailHead(index_min=None if fresh else floor), deadline)
+            except DwError as error:
+                failures[node] = error
+                if self._clock.monotonic() >= deadline:
+                    break
+                continue
+            # An index below the floor is the group's newest, after the recovery of a lost quorum.
+            self._index = head.index if head.index < floor else max(self._index, head.index)
+            self._holders = head.holders
+            await self._mind(failures)
+            return node, head
+        await self._mind(failures)
+        raise _failure(failures)
+
+    async def _mind(self, failures: dict[NodeId, DwError], *, differ: bool = False) -> None:
+        wrong = [f"on node {hex_id(node)}, {one.message}" for node, one in failures.items() if isinstance(one, Corrupt)]
+        if wrong or differ:
+            await self.doubt(wrong[0] if wrong else "replicas gave different answers")
+
+    async def _ask(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
+        until = min(deadline, self._clock.monotonic() + ASK_SECONDS)
+        if node == self._node:
+            return await self._local.answer(AUDIT_GROUP, question, deadline=until)
+        return await self._peers.answer(node, AUDIT_GROUP, question, deadline=until)
+
+    def _holding(self) -> Iterator[NodeId]:
+        """Yields the nodes that are known to have the rows, and are not down. This one comes first."""
+        if self._local.holds(AUDIT_GROUP):
+            yield self._node
+        topology = self._meta.view.topology()
+        for node in self._holders:
+            if node != self._node and (row := topology.node(node)) is not None and row.liveness is Liveness.UP:
+                yield node
+
+    def _anybody(self) -> Iterator[NodeId]:
+        known = list(self._holding())
+        yield from known
+        rows = self._meta.view.topology().nodes
+        yield from (row.node for row in rows if row.liveness is Liveness.UP and row.node not in known)
+
+
+def broken(why: str) -> Corrupt:
+    hint = "the replicas are being compared; `dwctl status` says whether one can be mended"
+    return Corrupt("audit.chain_broken", f"the audit trail cannot be trusted: {why}", hint=hint)
+
+
+def _failure(failures: dict[NodeId, DwError]) -> DwError:
+    for error in failures.values():
+        if isinstance(error, NotFound):
+            return error
+    damaged = [error for error in failures.values() if isinstance(error, Corrupt)]
+    return broken(damaged[0].message) if damaged else unavailable()

@@ -1,0 +1,67 @@
+"""What every kind of anchor does, and what control keeps of one."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Protocol
+
+from dwd.base.formats.audit.roots import Root
+from dwd.features.audit.retention.settings import YEARS_MIN
+from dwd.meta.records import numbered
+
+CALL_SECONDS = 20.0
+Position = tuple[tuple[str, str], ...]
+"""A place in a remote's listing of versions. It is empty at the start."""
+
+
+class AnchorKind(StrEnum):
+    REGION = "region"
+    REMOTE = "remote"
+    TIMESTAMP = "timestamp"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AnchorRow:
+    kind: AnchorKind
+    place: str
+    """The name of a region, REMOTE/BUCKET[/PREFIX], or the URL of a time-stamping authority."""
+    authority: bytes = b""
+    """The certificates (PEM) that time stamps must lead to."""
+    added_ms: int = 0
+    anchored: int = 0
+    """The number of the newest root that the anchor took."""
+    anchored_ms: int = 0
+    error: str = ""
+    """Why the last try failed."""
+    restarts: int = 0
+    """The anchor takes the roots of the trail that began with this restart, apart from those of earlier ones."""
+    years: int = YEARS_MIN
+    """The roots on a remote are locked for so long, once `relock_at` is None."""
+    relock_at: Position | None = None
+
+
+class Anchor(Protocol):
+    """Each root names the one before. So an anchor that holds a root vouches for all earlier ones."""
+
+    async def deposit(self, root: Root) -> None:
+        """Has the anchor hold the root. It may be repeated. Raises DwError."""
+        ...
+
+    def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Yields the number and the digest of each root that the anchor holds. Raises DwError.
+
+        The newest alone would not do: whoever rewrote the trail could anchor the new one too.
+        """
+        ...
+
+
+def file_stem(root: Root) -> str:
+    """Returns the name that `dwd.base.formats.audit.verifier.read_anchor` reads."""
+    return f"{numbered(root.number)}-{root.digest.hex()}"
+
+
+def trail_name(name: str, restarts: int) -> str:
+    """Returns the name under which an anchor keeps roots. Each restart begins with root 1 again, so it has its own."""
+    return f"{name}.{restarts}" if restarts else name

@@ -1,0 +1,106 @@
+"""Anchors roots in another region of the federation.
+
+That region keeps only the newest root of each trail. It takes a root only if it names the one that is kept, so it never
+comes to hold a root of a rewritten trail.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.formats.audit.roots import Root
+from dwd.base.json_form import from_json, to_json
+from dwd.base.regions import Region
+from dwd.features.audit.recording.ports import AuditReader
+from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, trail_name
+from dwd.meta.client import MetaClient
+from dwd.meta.records import Records
+from dwd.meta.view import ControlView
+from dwd.regions.membership.ports import Ask, Links
+
+ROOTS_A_REQUEST = 200
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AnchoredRoot:
+    """The newest root that a region holds of the asker's trail. The number is 0 while it holds none."""
+
+    number: int = 0
+    digest: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AnchorRoots(Ask[AnchoredRoot]):
+    """Offers consecutive roots, as JSON. Without any it only asks."""
+
+    roots: tuple[bytes, ...] = ()
+    restarts: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionAnchor:
+    """Implements `Anchor`."""
+
+    name: str
+    view: ControlView
+    links: Links
+    reader: AuditReader
+    clock: Clock
+    restarts: int = 0
+
+    async def deposit(self, root: Root) -> None:
+        held = await self._offer(())
+        while held.number < root.number:
+            count = min(ROOTS_A_REQUEST, root.number - held.number)
+            held = await self._offer(await self.reader.roots(held.number + 1, count) if held.number else (root,))
+        if [own.digest for own in await self.reader.roots(held.number, 1)] != [held.digest]:
+            raise _forked(held.number)
+
+    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        if (held := await self._offer(())).number:
+            yield held.number, held.digest
+
+    async def _offer(self, roots: tuple[Root, ...]) -> AnchoredRoot:
+        federation = self.view.federation()
+        region = next((one for one in federation.others() if one.name == self.name), None) if federation else None
+        if region is None:
+            message = f"this cluster knows no other region {self.name[:64]!r}"
+            raise InvalidArgument("audit.anchor_place", message, hint="`dwctl region list` shows them")
+        request = AnchorRoots(roots=tuple(map(to_json, roots)), restarts=self.restarts)
+        return await self.links.ask(region, request, deadline=self.clock.monotonic() + CALL_SECONDS)
+
+
+def hold_roots_of_others(links: Links, meta: MetaClient, clock: Clock) -> None:
+    """Lets the other regions use this one as an anchor."""
+    records = Records("audit.foreign_root", AnchoredRoot, meta=meta, clock=clock)
+
+    async def answer(asker: Region, request: AnchorRoots) -> AnchoredRoot:
+        name = trail_name(asker.cluster, request.restarts)
+        if request.roots:
+            offered = [from_json(Root, one) for one in request.roots[:ROOTS_A_REQUEST]]
+            return await records.update(name, lambda held: _extended(held or AnchoredRoot(), offered))
+        kept = await records.find(name)
+        return kept.value if kept else AnchoredRoot()
+
+    links.serve(AnchorRoots, answer)
+
+
+def _extended(held: AnchoredRoot, offered: list[Root]) -> AnchoredRoot:
+    for root in offered:
+        if root.number <= held.number:
+            continue
+        if held.number and (root.number, root.previous) != (held.number + 1, held.digest):
+            raise _forked(held.number)
+        held = AnchoredRoot(number=root.number, digest=root.digest)
+    return held
+
+
+def _forked(number: int) -> Conflict:
+    return Conflict(
+        "audit.forked",
+        f"the trail does not continue root {number}, which the other region holds",
+        hint="it was rewritten, or has lost records; run `dwctl audit verify`",
+    )

@@ -1,0 +1,190 @@
+"""Adds and removes the cluster's anchors, and sends the newest root to each.
+
+Invariant: nothing waits for an anchor. The worker only reads the audit log, and no anchor delays another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import (
+    AlreadyExists,
+    Conflict,
+    Corrupt,
+    DeadlineExceeded,
+    DwError,
+    InvalidArgument,
+    InvariantViolation,
+    NotFound,
+    Unavailable,
+)
+from dwd.base.formats.audit.roots import Root
+from dwd.base.ids import stamp_ms
+from dwd.base.units import KIB
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.base.validation.rules import form, length
+from dwd.features.audit.recording.bootstrap import Restart
+from dwd.features.audit.recording.ports import AuditReader
+from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, Anchor, AnchorKind, AnchorRow
+from dwd.features.audit.retention.anchors.remote import RemoteAnchor
+from dwd.features.audit.retention.settings import YEARS_MIN
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import Kept, Records
+from dwd.runtime.observability.metrics import Audience, gauge
+from dwd.runtime.worker import Progress
+
+ANCHORS_MAX = 8
+PLACE_CHARACTERS_MAX = 512
+AUTHORITY_BYTES_MAX = 16 * KIB
+
+BEHIND = gauge(
+    "dwd.audit.anchor.behind",
+    "Age of the oldest signed root that an anchor lacks",
+    "s",
+    labels=("anchor",),
+    needed_by=Audience.AUDITORS,
+)
+_NAME = declare(
+    TextField(
+        name="audit.anchor",
+        about="The name of an anchor of the audit trail.",
+        rules=(length(1, NAME_CHARACTERS_MAX), form("a-z, 0-9 and dash, the first a letter", r"[a-z][a-z0-9-]*")),
+        refusal=Refusal(code="audit.anchor_name"),
+    )
+)
+
+
+class Anchors:
+    """A worker on the leader of the audit group. `opened` returns the anchor for a name and a row."""
+
+    name = "audit.anchor"
+    idle_seconds = 30.0
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        reader: AuditReader,
+        clock: Clock,
+        opened: Callable[[str, AnchorRow], Anchor],
+        years: Callable[[], int] = lambda: YEARS_MIN,
+    ) -> None:
+        self._years = years
+        self._view, self._reader, self._clock, self._opened = meta.view, reader, clock, opened
+        self._records = Records("audit.anchor", AnchorRow, meta=meta, clock=clock)
+        self._restart = Restart(meta=meta, clock=clock)
+        self._waiting_since_ms: dict[str, int | None] = {}
+
+    async def rows(self) -> list[Kept[AnchorRow]]:
+        """Returns the current anchors from the control group."""
+        return [self._of_this_trail(kept) async for kept in self._records.each()]
+
+    def known(self) -> tuple[Kept[AnchorRow], ...]:
+        """Returns the anchors from the local copy of the control state."""
+        return tuple(map(self._of_this_trail, self._records.known(self._view)))
+
+    async def add(self, name: str, row: AnchorRow) -> AnchorRow:
+        """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
+        _NAME.check(name)
+        if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
+            raise InvalidArgument("audit.anchor_place", "the place or the certificates of the anchor are too long")
+        names = [kept.name for kept in await self.rows()]
+        if name in names:
+            raise AlreadyExists("audit.anchor_exists", f"there is an anchor {name} already", hint="choose another name")
+        if len(names) >= ANCHORS_MAX:
+            raise InvalidArgument("audit.anchors", f"there may be {ANCHORS_MAX} anchors", hint="remove one first")
+        if (root := await self._reader.root_now()) is None:
+            raise Unavailable("audit.empty", "the trail has no record to anchor yet", hint="try again")
+        row = await self._deposit(
+            name, replace(row, added_ms=self._clock.unix_ms(), restarts=self._restart.count()), root
+        )
+        await self._records.put(name, row, expected=ABSENT)
+        return row
+
+    async def remove(self, name: str) -> None:
+        """Removes the anchor, but not the roots that it stores. Raises NotFound."""
+        _NAME.check(name)
+        if not await self._records.remove(name):
+            raise NotFound("audit.no_such_anchor", f"there is no anchor {name}", hint="see `dwctl audit status`")
+
+    async def held(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Yields as `Anchor.held` does. Raises Corrupt if the anchor has lost the newest root that it took."""
+        newest = 0
+        async with aclosing(self._opened(kept.name, kept.value).held()) as held:
+            async for number, digest in held:
+                newest = max(newest, number)
+                yield number, digest
+        if newest < kept.value.anchored:
+            raise Corrupt("audit.anchor_lost", f"it took root {kept.value.anchored}, and does not hold it any more")
+
+    def behind(self) -> list[tuple[float, dict[str, str]]]:
+        """Returns the readings of BEHIND, from memory."""
+        now, waiting = self._clock.unix_ms(), self._waiting_since_ms if self._reader.leads() else {}
+        return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
+
+    async def work(self) -> Progress:
+        anchors = self.known() if self._reader.leads() else ()
+        self._waiting_since_ms = {kept.name: await self._waiting_since(kept.value) for kept in anchors}
+        if late := [kept for kept in anchors if self._waiting_since_ms[kept.name] is not None]:
+            (root,) = await self._reader.roots((await self._reader.head()).roots, 1)
+            await asyncio.gather(*(self._catch_up(kept, root) for kept in late))
+        remotes = (kept for kept in anchors if kept.value.kind is AnchorKind.REMOTE and kept not in late)
+        await asyncio.gather(*map(self._relock, remotes))
+        return Progress.IDLE
+
+    async def _relock(self, kept: Kept[AnchorRow]) -> None:
+        """Applies a longer retention to the roots on a remote, for at most CALL_SECONDS."""
+        row, anchor = kept.value, self._opened(kept.name, kept.value)
+        if (years := self._years()) > row.years:
+            row = replace(row, years=years, relock_at=())
+        begun, failure = row.relock_at, f"the locks of its roots are not extended to {row.years} years yet"
+        try:
+            async with asyncio.timeout(CALL_SECONDS):
+                while row.relock_at is not None and isinstance(anchor, RemoteAnchor):
+                    row = replace(row, relock_at=await anchor.relock(row.years, row.relock_at), error="")
+        except TimeoutError:
+            row = replace(row, error=f"{failure}: it does not answer in time" if row.relock_at == begun else "")
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            row = replace(row, error=f"{failure}: {error.message}")
+        await self._save(kept, row)
+
+    def _of_this_trail(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
+        """Returns the row for the current audit log. After a restart the anchor has none of its roots yet."""
+        if (restarts := self._restart.count()) <= kept.value.restarts:
+            return kept
+        return replace(kept, value=replace(kept.value, anchored=0, anchored_ms=0, restarts=restarts))
+
+    async def _waiting_since(self, row: AnchorRow) -> int | None:
+        lacking = await self._reader.roots(row.anchored + 1, 1)
+        return max(stamp_ms(lacking[0].stamp), row.added_ms) if lacking else None
+
+    async def _catch_up(self, kept: Kept[AnchorRow], root: Root) -> None:
+        try:
+            row = await self._deposit(kept.name, kept.value, root)
+            self._waiting_since_ms[kept.name] = None
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            row = replace(kept.value, error=error.message)
+        await self._save(kept, row)
+
+    async def _save(self, kept: Kept[AnchorRow], row: AnchorRow) -> None:
+        if row != kept.value:
+            with suppress(Conflict):  # it was removed meanwhile
+                await self._records.put(kept.name, row, expected=kept.revision)
+
+    async def _deposit(self, name: str, row: AnchorRow, root: Root) -> AnchorRow:
+        try:
+            async with asyncio.timeout(CALL_SECONDS):
+                await self._opened(name, row).deposit(root)
+        except TimeoutError:
+            raise DeadlineExceeded("audit.anchor_silent", f"it did not answer within {CALL_SECONDS:g} s") from None
+        return replace(row, anchored=root.number, anchored_ms=self._clock.unix_ms(), error="")

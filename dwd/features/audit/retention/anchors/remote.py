@@ -1,0 +1,72 @@
+"""Anchors roots in a bucket with object lock on another S3 server, one object each.
+
+The key names the root's number and digest. So a rewritten root gets another key, and a listing tells all that is held.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.audit.lines import root_line
+from dwd.base.formats.audit.roots import Root
+from dwd.base.formats.audit.verifier import read_anchor
+from dwd.base.ids import ClusterId
+from dwd.base.units import years_seconds
+from dwd.features.audit.retention.anchors.ports import Position, file_stem, trail_name
+from dwd.objects.bodies import GivenBody
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.transfer.remotes import Remotes
+
+RELOCK_PAGE = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoteAnchor:
+    """Implements `Anchor`. `locked_until` returns the end of the lock on an object that is written now."""
+
+    place: str
+    cluster: ClusterId
+    remotes: Remotes
+    locked_until: Callable[[], int]
+    restarts: int = 0
+
+    async def deposit(self, root: Root) -> None:
+        bucket, folder = await self._open()
+        if not await bucket.has_object_lock():
+            hint = "use a bucket that was made with object lock"
+            raise InvalidArgument("audit.anchor_without_lock", f"{self.place} cannot lock its objects", hint=hint)
+        key = f"{folder}{file_stem(root)}.json"
+        await bucket.put(key, GivenBody(root_line(root).encode()))
+        await bucket.retain(key, self.locked_until())
+
+    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        bucket, folder = await self._open()
+        async with aclosing(bucket.keys_ever(folder)) as keys:
+            async for key in keys:
+                with suppress(ValueError):  # somebody keeps something else there
+                    yield read_anchor(key)
+
+    async def relock(self, years: int, position: Position) -> Position | None:
+        """Extends the locks of a page of roots, also of trails before a restart. Returns the next position, if any."""
+        bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
+        versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
+        for one in versions:
+            try:
+                read_anchor(one.key)
+            except ValueError:
+                continue
+            until = one.modified_unix_ms + 1000 * years_seconds(years) if one.modified_unix_ms else self.locked_until()
+            await bucket.retain(one.key, until, version=one.version)
+        return position or None
+
+    async def _open(self) -> tuple[HttpBucket, str]:
+        remote, _, rest = self.place.partition("/")
+        bucket, _, prefix = rest.partition("/")
+        if not bucket:
+            raise InvalidArgument("audit.anchor_place", "name a bucket too", hint="write REMOTE/BUCKET[/PREFIX]")
+        return await self.remotes.bucket(
+            remote, bucket
+        ), f"{prefix.strip('/')}/{trail_name(self.cluster, self.restarts)}/".lstrip("/")

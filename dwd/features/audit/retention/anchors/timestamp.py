@@ -1,0 +1,99 @@
+"""Has a time-stamping authority sign the digests of roots. It keeps nothing, so its answers are kept in the vault.
+
+Source: RFC 3161, sections 2.4 and 3.4.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import dataclass
+
+from cryptography import x509
+from yarl import URL
+
+from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.formats.audit.roots import Root
+from dwd.base.formats.audit.verifier import read_anchor
+from dwd.base.units import KIB
+from dwd.features.audit.retention.anchors.ports import CALL_SECONDS, file_stem
+from dwd.features.audit.retention.archive import Archive
+from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
+
+ANSWER_BYTES_MAX = 64 * KIB
+REACH = EgressPolicy(networks=PRIVATE)
+"""Plain HTTP is usual here, and does no harm: the request is a digest, and the answer is signed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimestampAnchor:
+    """Implements `Anchor`. `folder` is its place in the vault."""
+
+    url: str
+    authority: bytes
+    folder: str
+    vault: Archive
+
+    async def deposit(self, root: Root) -> None:
+        _check_url(self.url)
+        trusted = _certificates(self.authority)
+        request, nonce = await asyncio.to_thread(_request, root)
+        answer = await self._post(request)
+        await asyncio.to_thread(_require_stamp, answer, root.digest, trusted, nonce)
+        await self.vault.put((await self.vault.open()).value, self.folder + file_stem(root), "tsr", answer)
+
+    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        trusted = _certificates(self.authority)
+        async with aclosing(self.vault.entries(self.folder)) as entries:
+            async for entry in entries:
+                number, digest = read_anchor(entry.key)
+                await asyncio.to_thread(_require_stamp, await self.vault.read(entry), digest, trusted, None)
+                yield number, digest
+
+    async def _post(self, request: bytes) -> bytes:
+        headers, answer = {"Content-Type": "application/timestamp-query"}, b""
+        async with posted(self.url, request, headers=headers, reach=REACH, seconds=CALL_SECONDS) as response:
+            if response.status != 200:
+                raise Unavailable("audit.stamp_refused", f"the authority answered with the status {response.status}")
+            while len(answer) <= ANSWER_BYTES_MAX and (more := await response.content.read(ANSWER_BYTES_MAX)):
+                answer += more
+        return answer
+
+
+def _check_url(text: str) -> None:
+    try:
+        url = URL(text)
+        if url.scheme in {"http", "https"} and url.host and url.user is None and url.password is None:
+            return
+    except ValueError:
+        pass
+    hint = "write it like http://tsa.example.com/tsr, without a user or a password"
+    raise InvalidArgument("audit.anchor_place", "that is no URL of a time-stamping authority", hint=hint)
+
+
+def _certificates(pem: bytes) -> list[x509.Certificate]:
+    try:
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        hint = "give the PEM file of its root certificate with --ca"
+        raise InvalidArgument("audit.anchor_authority", "the authority's certificate is missing", hint=hint) from None
+
+
+def _request(root: Root) -> tuple[bytes, int | None]:
+    from rfc3161_client import HashAlgorithm, TimestampRequestBuilder  # noqa: PLC0415
+
+    request = TimestampRequestBuilder(root.message, HashAlgorithm.SHA256).build()
+    return request.as_bytes(), request.nonce
+
+
+def _require_stamp(answer: bytes, digest: bytes, trusted: list[x509.Certificate], nonce: int | None) -> None:
+    from rfc3161_client import VerificationError, VerifierBuilder, decode_timestamp_response  # noqa: PLC0415
+
+    try:
+        VerifierBuilder(roots=trusted, nonce=nonce).build().verify(decode_timestamp_response(answer), digest)
+    except (VerificationError, ValueError) as error:
+        message = f"the time stamp is not valid: {str(error)[:200]}"
+        raise Corrupt(
+            "audit.stamp_invalid", message, hint="check the URL and the certificate given with --ca"
+        ) from None

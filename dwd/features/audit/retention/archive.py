@@ -1,0 +1,239 @@
+"""The audit archive: a bucket of segments and time stamps under compliance lock, with state in the control group.
+
+It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is created on first use.
+
+Invariant: only what this cluster wrote is ever listed. Administrators can write into any bucket, so each key ends in a
+tag derived from the audit log's secret, and only a key's oldest version counts. The lock protects that version.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, Conflict
+from dwd.base.units import years_seconds
+from dwd.base.versions import Lock, LockMode, Versioning
+from dwd.features.audit.recording.ports import AuditReader
+from dwd.features.audit.retention.settings import RETENTION_YEARS
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import CreateUser, SetUserState
+from dwd.meta.core.control.documents import OBJECT_LOCK
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.records import Kept, Records
+from dwd.meta.view import ControlView
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.object_lock import LockRule, encode_rule
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.ports import Objects
+from dwd.objects.transfer.own_bucket import TRANSFER
+from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo, VersionRequest
+
+BUCKET_PREFIX = "dwd-audit-"
+VAULT_KIND = "audit.vault"
+CALL_SECONDS = 30.0
+COMPRESSION_LEVEL = 3
+_NAME = "state"
+_TAG_DIGITS = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Branch:
+    """After a recovery, the records from `first` on are archived in a folder whose name contains `name`."""
+
+    name: str
+    first: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArchiveState:
+    bucket: str = ""
+    """The name is drawn at random, so that no user can take it first."""
+    sealed: int = 0
+    """All records up to this one are in segments."""
+    years: int = 0
+    """The longest retention that was ever set."""
+    hold: str = ""
+    """The reason of a legal hold, while there is one."""
+    relock_after: str | None = None
+    """Objects after this key may still be locked with the previous `years` and `hold`. None means that none is."""
+    expired: int = 0
+    """The segments up to this record were deleted after their retention."""
+    recoveries: int = 0
+    """The number of recoveries when the segments were last compared with the log."""
+    branches: tuple[Branch, ...] = ()
+
+
+def is_audit_archive(view: ControlView, name: str) -> bool:
+    """Returns whether the bucket is the audit archive of this cluster, of another region, or of a backup."""
+    row = view.bucket(name[:64]) if name.startswith(BUCKET_PREFIX) and name.isascii() else None
+    return row is not None and row.owner == name
+
+
+class Archive:
+    """The archive bucket. Every call raises whatever the object API and `Records` raise."""
+
+    def __init__(self, *, meta: MetaClient, objects: Objects, reader: AuditReader, clock: Clock) -> None:
+        self._meta, self._objects, self._reader, self._clock = meta, objects, reader, clock
+        self._records = Records(VAULT_KIND, ArchiveState, meta=meta, clock=clock)
+        self._tag_secret = b""
+
+    def state(self) -> ArchiveState:
+        """Returns the local copy of the state, without waking the control group."""
+        return next((kept.value for kept in self._records.known(self._meta.view)), ArchiveState())
+
+    async def current(self) -> ArchiveState:
+        """Returns the state as it is now."""
+        kept = await self._records.find(_NAME)
+        return kept.value if kept else ArchiveState()
+
+    def is_kept(self, entry: ObjectInfo) -> bool:
+        """Returns whether a hold of its own, or a class of the bucket, keeps the object beyond its retention."""
+        return entry.lock.hold or self._meta.view.classification(entry.bucket).keeps
+
+    def years(self) -> int:
+        """Returns the retention. Lowering the setting outside the API does not shorten it."""
+        return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
+
+    async def open(self) -> Kept[ArchiveState]:
+        """Returns the state as it is now, with the retention in force and a bucket that can be written."""
+        kept = await self._records.find(_NAME)
+        old = kept.value if kept else ArchiveState()
+        bucket = old.bucket or f"{BUCKET_PREFIX}{self._meta.random_id():016x}"
+        new = replace(old, bucket=bucket, years=max(old.years, self.years()))
+        if kept is None or new != old:
+            kept = await self._change(kept, replace(new, relock_after="" if old.bucket else None))
+        if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
+            await self._make(bucket)
+        return kept
+
+    async def note_sealed(self, before: ArchiveState, last: int) -> int:
+        """Notes that a segment ends at this record. Returns the last archived record: another node may be ahead."""
+
+        def sealed(old: ArchiveState | None) -> ArchiveState:
+            old = old or ArchiveState()
+            return replace(old, sealed=max(last, old.sealed)) if old.branches == before.branches else old
+
+        return (await self._records.update(_NAME, sealed)).sealed
+
+    async def branch(self, kept: Kept[ArchiveState], first: int, recoveries: int) -> None:
+        """Starts a new folder for the records from `first` on. Raises Conflict if the state has changed."""
+        old, branch = kept.value, Branch(name=f"{self._meta.random_id():016x}", first=first)
+        new = replace(old, sealed=first - 1, expired=min(old.expired, first - 1), recoveries=recoveries)
+        await self._change(kept, replace(new, branches=(*old.branches, branch)))
+
+    async def delete(self, entry: ObjectInfo, expired: int) -> None:
+        """Deletes an object whose lock has ended, and with it the records up to `expired`. Raises Conflict."""
+        kept = await self.open()
+        if kept.value.hold or kept.value.relock_after is not None:
+            raise Conflict("audit.locks_changed", "the locks of the sealed trail have just changed")
+        await self._change(kept, replace(kept.value, expired=max(expired, kept.value.expired)))
+        await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
+
+    async def set_hold(self, reason: str) -> ArchiveState:
+        """Sets a legal hold on all present and future objects. An empty reason releases it. `relock` applies it."""
+
+        def held(old: ArchiveState | None) -> ArchiveState:
+            old = old or ArchiveState()
+            changes = bool(old.bucket) and bool(old.hold) != bool(reason)
+            return replace(old, hold=reason, relock_after="" if changes else old.relock_after)
+
+        return await self._records.update(_NAME, held)
+
+    async def put(self, state: ArchiveState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
+        """Stores a locked object under the key STEM.TAG.SUFFIX."""
+        until = self._clock.unix_ms() + 1000 * years_seconds(state.years)
+        lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
+        key, body, headers = await self._key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
+        entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
+        now = (await self.open()).value
+        if (now.years, now.hold) != (state.years, state.hold):  # `relock` may have passed this key before it was there
+            await self._lock(replace(entry, lock=lock), now)
+        return entry
+
+    async def entries(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
+        """Yields what `put` stored, in key order, ignoring later versions and delete markers."""
+        if not (bucket := self.state().bucket or (await self.current()).bucket):
+            return
+        request = VersionRequest(bucket=bucket, prefix=prefix, after_key=after, limit=200)
+        oldest: ObjectInfo | None = None
+        while True:
+            page = await self._objects.list_versions(TRANSFER, request, deadline=self._deadline())
+            for one in (version.object for version in page.versions if not version.marker):
+                if oldest is not None and oldest.key != one.key:
+                    yield oldest
+                oldest = one if await self._is_own(one.key) else None
+            if not page.truncated:
+                break
+            request = replace(request, after_key=page.next_key, after_version=page.next_version)
+        if oldest is not None:
+            yield oldest
+
+    async def read(self, entry: ObjectInfo) -> bytes:
+        opened = await self._objects.open(
+            TRANSFER, entry.bucket, entry.key, version=entry.version, deadline=self._deadline()
+        )
+        async with aclosing(opened.chunks()) as chunks:
+            return b"".join([bytes(chunk) async for chunk in chunks])
+
+    async def relock(self, count: int) -> None:
+        """Applies the current retention and legal hold to the next `count` objects."""
+        kept = await self.open()
+        state, after = kept.value, None
+        if state.relock_after is None:
+            return
+        async with aclosing(self.entries(after=state.relock_after)) as entries:
+            async for entry in entries:
+                await self._lock(entry, state)
+                if not (count := count - 1):
+                    after = entry.key
+                    break
+        await self._change(kept, replace(state, relock_after=after))
+
+    async def _change(self, old: Kept[ArchiveState] | None, new: ArchiveState) -> Kept[ArchiveState]:
+        """Replaces the state. Raises Conflict meta.record_changed after a concurrent write."""
+        revision = await self._records.put(_NAME, new, expected=old.revision if old else ABSENT)
+        return Kept(name=_NAME, value=new, revision=revision, sealed=b"")
+
+    async def _lock(self, entry: ObjectInfo, state: ArchiveState) -> None:
+        until = entry.modified_unix_ms + 1000 * years_seconds(state.years)
+        longer = until > max(entry.lock.until_unix_ms, self._clock.unix_ms())
+        await self._objects.lock_version(
+            TRANSFER,
+            entry.bucket,
+            entry.key,
+            version=entry.version,
+            retention=Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until) if longer else None,
+            hold=bool(state.hold),
+            deadline=self._deadline(),
+        )
+
+    async def _make(self, bucket: str) -> None:
+        """Creates the bucket in idempotent steps. Its owner is a user of the same name, who cannot sign in."""
+        objects, owner = self._objects, Caller(user=bucket, access_key="", admin=True)
+        with suppress(AlreadyExists):
+            await self._meta.control(CreateUser(name=bucket, admin=False), deadline=self._deadline())
+        await self._meta.control(SetUserState(name=bucket, standing=Standing.DISABLED), deadline=self._deadline())
+        with suppress(AlreadyExists):
+            encryption = Encryption(mode=EncryptionMode.CLUSTER)
+            await objects.create_bucket(
+                owner, bucket, compression=COMPRESSION_LEVEL, encryption=encryption, deadline=self._deadline()
+            )
+        await objects.set_versioning(TRANSFER, bucket, Versioning.ENABLED, deadline=self._deadline())
+        await objects.set_document(TRANSFER, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
+
+    async def _is_own(self, key: str) -> bool:
+        tagged, _, suffix = key.rpartition(".")
+        return hmac.compare_digest(key.encode(), (await self._key(tagged.rpartition(".")[0], suffix)).encode())
+
+    async def _key(self, stem: str, suffix: str) -> str:
+        self._tag_secret = self._tag_secret or self._reader.tag_secret()
+        tag = hmac.digest(self._tag_secret, f"{stem}.{suffix}".encode(), "sha256").hex()[:_TAG_DIGITS]
+        return f"{stem}.{tag}.{suffix}"
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

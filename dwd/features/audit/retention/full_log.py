@@ -1,0 +1,135 @@
+"""Reads the whole audit log: recent records from its Raft group, and trimmed ones from archived segments.
+
+Invariant: no record is omitted silently. If a segment is missing or damaged, reading raises Corrupt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, NotFound, Unavailable
+from dwd.base.formats.audit.records import Record
+from dwd.base.ids import ClusterId, stamp_ms
+from dwd.base.units import years_seconds
+from dwd.base.work import collect
+from dwd.features.audit.recording.core.queries import Head, Page, Query
+from dwd.features.audit.recording.ports import AuditReader
+from dwd.features.audit.retention.archive import Archive
+from dwd.features.audit.retention.segments import PIECE_RECORDS, Segment, listed, records_of
+from dwd.runtime.turns import in_turns
+
+PAGE_RECORDS = 1_000
+SEARCH_SECONDS = 2.0
+"""After this long, a query returns a partial result and a cursor."""
+WINDOW_RECORDS = 1 << 16
+"""Listings only go forwards, so a backward search lists the segments of this many records at a time."""
+
+
+class FullLog:
+    """Reads recent and archived records. Every call raises whatever `AuditReader` and `Archive` raise."""
+
+    def __init__(self, *, cluster: ClusterId, reader: AuditReader, vault: Archive, clock: Clock) -> None:
+        self.cluster, self.reader = cluster, reader
+        self._archive, self._clock = vault, clock
+
+    async def head(self) -> tuple[Head, bool]:
+        """Returns the head, and whether it may be stale. The log stays readable while its group has no quorum."""
+        try:
+            return await self.reader.head(fresh=True), False
+        except Unavailable:
+            return await self.reader.head(), True
+
+    async def first(self) -> int:
+        """Returns the oldest record that is kept. Segments before it were deleted after their retention."""
+        first = (await self.reader.head()).first
+        if first > 1:
+            async with aclosing(listed(self._archive, 1)) as segments:
+                oldest = await anext(segments, None)
+            first = min(first, oldest.first) if oldest else first
+        unexplained = first > 1 and first - 1 > (await self._archive.current()).expired
+        root = await self.reader.root_of(first - 1) if unexplained else None
+        if root and stamp_ms(root.stamp) + 1000 * years_seconds(self._archive.years()) > self._clock.unix_ms():
+            raise _missing(first - 1)
+        return first
+
+    async def pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
+        """Yields these records in order. No page is empty."""
+        while first <= last:
+            try:
+                page: Sequence[Record] = await self.reader.read(first, min(PAGE_RECORDS, last - first + 1))
+            except NotFound:
+                page = await self.sealed(first, last)
+            if not page:
+                raise Unavailable("audit.behind", f"no replica that answers has record {first}", hint="try again")
+            yield page
+            first = page[-1].sequence + 1
+
+    async def sealed(self, first: int, last: int) -> list[Record]:
+        """Returns the records from `first` on that its segment holds, but none after `last`."""
+        async with aclosing(self._segments(first, first)) as segments:
+            return await self._open(await anext(segments), first, last)
+
+    async def query(self, query: Query, *, cursor: int = 0, limit: int = PAGE_RECORDS) -> Page:
+        """Runs a query as `AuditReader.query` does."""
+        found: list[Record] = []
+        deadline = self._clock.monotonic() + SEARCH_SECONDS
+        while True:
+            page = await self._step(query, cursor, limit - len(found))
+            found += page.records
+            cursor = page.cursor
+            if not cursor or len(found) >= limit or self._clock.monotonic() > deadline:
+                return Page(records=tuple(found), cursor=cursor)
+
+    async def _step(self, query: Query, cursor: int, limit: int) -> Page:
+        hot = (await self.reader.head()).first
+        if hot > 1 and (0 < cursor < hot or not (cursor or query.newest_first)):
+            return await self._search_sealed(query, cursor, hot - 1, limit)
+        page = await self.reader.query(query, cursor=cursor, limit=limit)
+        if (await self.reader.head()).first != hot:  # records were trimmed meanwhile, and the page may lack them
+            return await self._step(query, cursor, limit)
+        return replace(page, cursor=page.cursor or hot - 1) if query.newest_first else page
+
+    async def _search_sealed(self, query: Query, cursor: int, trimmed: int, limit: int) -> Page:
+        """Searches the nearest segment whose times fit, within one window."""
+        oldest = await self.first()
+        if query.newest_first:
+            first, last = max(oldest, cursor - WINDOW_RECORDS), cursor
+        else:
+            first = max(oldest, cursor)
+            last = min(trimmed, first + WINDOW_RECORDS)
+        fitting = [segment async for segment in self._segments(first, last) if segment.may_answer(query)]
+        found: list[Record] = []
+        if fitting:
+            segment = fitting[-1] if query.newest_first else fitting[0]
+            first, last = max(first, segment.first), min(last, segment.last)
+            judged = ((one, query.selects(one.act)) for one in await self._open(segment, first, last))
+            found = [one for one, selected in await in_turns(collect(judged, PIECE_RECORDS)) if selected]
+        if query.newest_first:
+            found.reverse()
+        following = (first - 1 if first > oldest else 0) if query.newest_first else last + 1
+        return Page(records=tuple(found[:limit]), cursor=found[limit].sequence if len(found) > limit else following)
+
+    async def _segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
+        """Yields segments that together hold all these records."""
+        async with aclosing(listed(self._archive, first)) as segments:
+            while first <= last:
+                segment = await anext(segments, None)
+                if segment is None or segment.first > first:
+                    raise _missing(first)
+                yield segment
+                first = segment.last + 1
+
+    async def _open(self, segment: Segment, first: int, last: int) -> list[Record]:
+        records = await records_of(self._archive, segment, self.reader)
+        return records[first - segment.first : min(last, segment.last) - segment.first + 1]
+
+
+def _missing(sequence: int) -> Corrupt:
+    return Corrupt(
+        "audit.segment_missing",
+        f"no sealed segment holds record {sequence}",
+        hint="`dwctl audit status` names the bucket; restore it from a backup, and verify that copy offline",
+    )

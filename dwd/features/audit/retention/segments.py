@@ -1,0 +1,136 @@
+"""A segment is a run of records in the vault. Its content is an export, so the offline verifier reads it as it is.
+
+    segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
+
+The key names the last and the first sequence number, and the earliest and the latest time of an act in Unix ms. So the
+listing of the bucket is the index: the first key behind a sequence number is that of its segment. After a
+recovery the folder is `segments-NAME`, and each folder counts up to the record at which a later one begins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from itertools import starmap
+
+from dwd.base.errors import Corrupt
+from dwd.base.formats.audit.events import split_event
+from dwd.base.formats.audit.records import Record, decode_record
+from dwd.base.formats.audit.verifier import Broken, Fault, Verifier
+from dwd.base.units import HOUR_MS, KIB, MIB
+from dwd.base.work import Work, collect
+from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.recording.ports import AuditReader
+from dwd.features.audit.retention.archive import Archive, ArchiveState
+from dwd.meta.core.tx import INTEGER_MAX
+from dwd.meta.records import numbered
+from dwd.objects.values import ObjectInfo
+from dwd.runtime.turns import in_turns
+
+SEGMENT_RECORDS_MAX = 4_096
+SEGMENT_BYTES_MAX = MIB
+"""A segment ends with the record by which its acts reach this size."""
+KEY_OVERLAP_MS = HOUR_MS
+"""A segment that was being written during a rotation is stored at most so much later."""
+PIECE_BYTES = 128 * KIB
+PIECE_RECORDS = 250
+"""So much is worked on in one turn of the event loop."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Segment:
+    first: int
+    last: int
+    earliest_ms: int
+    latest_ms: int
+    entry: ObjectInfo
+
+    def may_answer(self, query: Query) -> bool:
+        return self.latest_ms >= query.since_ms and not 0 < query.until_ms <= self.earliest_ms
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Folder:
+    """The trail's records from `first` to `last` lie below this prefix. Any others there were lost in a recovery."""
+
+    prefix: str
+    first: int
+    last: int
+
+
+def folders(state: ArchiveState) -> list[Folder]:
+    """Returns the oldest first."""
+    starts = [("segments/", 1), *((f"segments-{one.name}/", one.first) for one in state.branches)]
+    return [
+        Folder(prefix=prefix, first=first, last=min((later - 1 for _, later in starts[at + 1 :]), default=INTEGER_MAX))
+        for at, (prefix, first) in enumerate(starts)
+    ]
+
+
+async def store(vault: Archive, state: ArchiveState, records: Sequence[Record], content: bytes) -> Segment:
+    """Stores the export of these records."""
+    times = await in_turns(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
+    prefix = folders(state)[-1].prefix
+    stem = f"{prefix}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
+    return _segment(await vault.put(state, stem, "jsonl", content))
+
+
+async def listed(vault: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
+    """Yields the segments that end at this record or later. Two nodes that sealed at once leave some that overlap."""
+    state = await vault.current()
+    sequence = max(sequence, state.expired + 1)
+    for folder in folders(state):
+        if max(sequence, folder.first) > folder.last:
+            continue
+        async with aclosing(vault.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
+            async for entry in entries:
+                if (segment := _segment(entry)).first <= folder.last:
+                    yield replace(segment, last=min(segment.last, folder.last))
+                if segment.last >= folder.last:
+                    break
+
+
+async def oldest_in(vault: Archive, folder: Folder) -> Segment | None:
+    async with aclosing(vault.entries(folder.prefix)) as entries:
+        entry = await anext(entries, None)
+    return _segment(entry) if entry else None
+
+
+async def records_of(vault: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
+    """Reads a segment and verifies it. A former key counts only for what was stored in its time.
+
+    Raises Corrupt audit.segment_broken.
+    """
+    content, stored_ms = await vault.read(segment.entry), segment.entry.modified_unix_ms
+    former = (one.public for one in reader.former_keys() if stored_ms <= one.retired_ms + KEY_OVERLAP_MS)
+    faults: list[Broken] = []
+    for key in (*former, await reader.public_key()):
+        try:
+            return await in_turns(_verified(content, key))
+        except Broken as broken:
+            faults.append(broken)
+            if broken.fault is not Fault.SIGNATURE_INVALID:
+                break
+    raise Corrupt(
+        "audit.segment_broken",
+        f"the sealed records {segment.first} to {segment.last} are damaged: {faults[-1]}",
+        hint=f"restore {segment.entry.bucket}/{segment.entry.key} from a backup, and verify that copy offline",
+    )
+
+
+def _verified(content: bytes, key: bytes) -> Work[list[Record]]:
+    kept: list[tuple[bytes, bytes]] = []
+    verifier, records = Verifier(key, kept=kept), list[Record]()
+    for at in range(0, len(content), PIECE_BYTES):
+        verifier.feed(content[at : at + PIECE_BYTES])
+        records += starmap(decode_record, kept)
+        kept.clear()
+        yield
+    verifier.finish()
+    return records
+
+
+def _segment(entry: ObjectInfo) -> Segment:
+    last, first, earliest, latest = map(int, entry.key.partition("/")[2].partition(".")[0].split("-"))
+    return Segment(first=first, last=last, earliest_ms=earliest, latest_ms=latest, entry=entry)

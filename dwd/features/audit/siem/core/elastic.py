@@ -1,0 +1,53 @@
+"""The bulk API of Elasticsearch. A record's hash is its document's id, so a repeat is refused and does no harm.
+
+Source: Elasticsearch Guide, "Bulk API" and "Failure store".
+"""
+
+from __future__ import annotations
+
+import re
+from base64 import b64encode
+from collections.abc import Sequence
+
+from dwd.base.formats.audit.records import Record
+from dwd.features.audit.siem.core.events import ecs_event, json_line, json_object
+from dwd.features.audit.siem.core.sinks import Receipt, Sink
+
+_HAS_IT = (200, 201, 409)
+
+
+def path(sink: Sink) -> str:
+    return f"/{sink.index}/_bulk?filter_path=items.*.status,items.*.error.type,items.*.failure_store"
+
+
+def headers(sink: Sink, secret: str) -> dict[str, str]:
+    basic = b64encode(f"{sink.user}:{secret}".encode()).decode()
+    return {
+        "Authorization": f"Basic {basic}" if sink.user else f"ApiKey {secret}",
+        "Content-Type": "application/x-ndjson",
+    }
+
+
+def body(_: Sink, records: Sequence[Record], cluster: str) -> bytes:
+    return b"".join(
+        json_line({"create": {"_id": one.hash.hex()}}) + json_line(ecs_event(one, cluster)) for one in records
+    )
+
+
+def receipt(status: int, answer: bytes, count: int) -> Receipt:
+    if status != 200:
+        return Receipt(taken=0, failure=f"it answered {status}", blames_event=status == 413)
+    items = json_object(answer).get("items")
+    if not isinstance(items, list) or len(items) != count:
+        return Receipt(taken=0, failure="it answered 200, and not as Elasticsearch does")
+    for taken, item in enumerate(items):
+        match item:
+            case {"create": {"failure_store": "used"}}:  # the status is 201, but no search finds the event
+                return Receipt(taken=taken, failure="it put an event into its failure store", blames_event=True)
+            case {"create": {"status": int(said)}} if said in _HAS_IT:
+                continue
+            case {"create": {"status": int(said), "error": {"type": str(why)}}} if re.fullmatch("[a-z_]{1,64}", why):
+                return Receipt(taken=taken, failure=f"it refused an event: {why}", blames_event=said == 400)
+            case _:
+                return Receipt(taken=taken, failure="it did not say that it took an event")
+    return Receipt(taken=count)

@@ -1,0 +1,137 @@
+"""A sink as control keeps it, and the checks of what an operator says of one. No error quotes a secret."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from ipaddress import ip_network
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.validation.names import NAME
+
+NETWORKS_MAX = 16
+PEM_BYTES_MAX = 16_384
+MESSAGE_BYTES_MIN = 2_048
+"""Every receiver must take so much (RFC 5425, section 4.3.1)."""
+ELASTIC_INDEX = "logs-dwd.audit-default"
+"""Elastic's own template makes a data stream of a name like this."""
+_ENDPOINT = re.compile(r"([a-z]+)://([a-z0-9_][a-z0-9_.-]{0,252}|\[[0-9a-f:.]{2,45}\])(?::([1-9][0-9]{0,4}))?/?")
+
+
+class SinkKind(StrEnum):
+    SPLUNK = "splunk"
+    ELASTIC = "elastic"
+    SYSLOG = "syslog"
+    CEF = "cef"
+    """Syslog whose messages are in the Common Event Format."""
+
+
+OVER_SYSLOG = frozenset({SinkKind.SYSLOG, SinkKind.CEF})
+_PORTS = {SinkKind.SPLUNK: 8088, SinkKind.ELASTIC: 9200, SinkKind.SYSLOG: 6514, SinkKind.CEF: 6514}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cursor:
+    """How far a sink has got."""
+
+    next: int = 1
+    """The sequence number of the first record that it is not known to have."""
+    failure: str = ""
+    failing_since_ms: int = 0
+    previous: bytes = field(default=b"", compare=False)
+    """The hash of the record before `next`, if it is known. It shows when a recovery has given that number again."""
+    taken_ms: int = field(default=0, compare=False)
+    """About when the trail took that record."""
+
+    def without_failure(self) -> Cursor:
+        return replace(self, failure="", failing_since_ms=0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sink:
+    name: str
+    kind: SinkKind
+    endpoint: str
+    """Its scheme, host and port."""
+    user: str = ""
+    index: str = ""
+    security_only: bool = False
+    message_bytes_max: int = 0
+    """Longer syslog messages are cut. 0 sends them whole, as releases before 1.2 did."""
+    networks: tuple[str, ...] = ()
+    authority: bytes = b""
+    changed_unix_ms: int = 0
+    changed_by: str = ""
+    cursor: Cursor = Cursor()
+
+    def takes(self, act: AuditEvent) -> bool:
+        return not self.security_only or act.kind not in {Kind.READ, Kind.WRITE} or act.outcome is Outcome.REFUSED
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Receipt:
+    """What became of some events. Without a `failure` the sink has them all."""
+
+    taken: int
+    """It surely has so many of the first ones."""
+    failure: str = ""
+    blames_event: bool = False
+    """The sink works, and objects to what an event holds or to its size."""
+
+
+def parse_kind(text: str) -> SinkKind:
+    """Raises InvalidArgument."""
+    try:
+        return SinkKind(text)
+    except ValueError:
+        raise bad_sink("that is not a kind of sink", f"the kinds are {', '.join(SinkKind)}") from None
+
+
+def checked(sink: Sink, secret: str) -> Sink:
+    """Returns the sink as it is kept. Raises InvalidArgument."""
+    for rule in NAME:
+        if not rule.holds(sink.name):
+            raise bad_sink("that is not a name for a sink", f"a name has {rule.allowed}")
+    if len(sink.networks) > NETWORKS_MAX or max(len(sink.authority), len(secret)) > PEM_BYTES_MAX:
+        raise bad_sink("that is too much", f"give {NETWORKS_MAX} networks and files of {PEM_BYTES_MAX} bytes at most")
+    try:
+        networks = tuple(dict.fromkeys(str(ip_network(text)) for text in sink.networks))
+    except ValueError:
+        raise bad_sink("that is not a network", "write it like 10.1.0.0/16, or give one address") from None
+    endpoint = _endpoint(sink)
+    if endpoint.startswith("http://") and not networks:
+        raise bad_sink("without TLS a sink must stay in a network that you name", "use https, or --allow-network CIDR")
+    if sink.kind not in OVER_SYSLOG and not (secret.strip() and re.fullmatch(r"[ -~]{1,512}", secret)):
+        wanted = "the token of its collector" if sink.kind is SinkKind.SPLUNK else "an API key, or a user's password"
+        raise bad_sink(f"{sink.kind} needs {wanted}", "--secret-file FILE gives it, and - stands for standard input")
+    if sink.user and (sink.kind is not SinkKind.ELASTIC or re.fullmatch(r"[!-9;-~]{1,128}", sink.user) is None):
+        raise bad_sink("only Elastic takes a user, whose name has no space and no colon", "leave out --user")
+    if sink.index and (sink.kind in OVER_SYSLOG or re.fullmatch(r"[a-z0-9][a-z0-9._-]{0,99}", sink.index) is None):
+        raise bad_sink("only Splunk and Elastic take an index", "its name has a-z, 0-9, dots, dashes and underscores")
+    if sink.message_bytes_max and (sink.kind not in OVER_SYSLOG or sink.message_bytes_max < MESSAGE_BYTES_MIN):
+        message = f"only syslog and cef take a message size, of {MESSAGE_BYTES_MIN} bytes or more"
+        raise bad_sink(message, "correct --max-message-bytes, or leave it out")
+    index = sink.index or (ELASTIC_INDEX if sink.kind is SinkKind.ELASTIC else "")
+    return replace(sink, endpoint=endpoint, networks=networks, index=index)
+
+
+def vendor_port(sink: Sink) -> int | None:
+    """Returns the port that an https address without one may mean, beside 443."""
+    found = _ENDPOINT.fullmatch(sink.endpoint.lower())
+    return _PORTS[sink.kind] if found and found[1] == "https" and not found[3] else None
+
+
+def bad_sink(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("siem.bad_sink", message, hint=hint)
+
+
+def _endpoint(sink: Sink) -> str:
+    schemes = ("tls",) if sink.kind in OVER_SYSLOG else ("https", "http")
+    found, usual = _ENDPOINT.fullmatch(sink.endpoint.lower()), _PORTS[sink.kind]
+    if found is None or found[1] not in schemes or int(found[3] or usual) > 65_535:
+        hint = f"write it like {schemes[0]}://siem.example.com:{usual}, without a user or a path"
+        raise bad_sink("the address is missing or malformed", hint)
+    port = found[3] or (443 if found[1] == "https" else usual)
+    return f"{found[1]}://{found[2]}:{port}"

@@ -1,0 +1,172 @@
+"""Sends the audit log to each sink, from the leader of the audit group.
+
+Invariants: a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order.
+No sink waits for another, and the audit log waits for none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from itertools import accumulate
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.formats.audit.records import Record
+from dwd.base.ids import stamp_ms
+from dwd.base.units import KIB
+from dwd.features.audit.siem.core.events import shortened
+from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink
+from dwd.features.audit.siem.outbox import Outbox
+from dwd.features.audit.siem.store import SinkStore
+from dwd.meta.records import Kept
+from dwd.runtime.observability.metrics import Audience, counter, gauge
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+BATCH_RECORDS = 200
+BATCH_BYTES = 256 * KIB
+ROUND_SECONDS = 10.0
+"""The worker sends batches to a sink for this long, and then checks whether it should continue."""
+SAVE_SECONDS = 5.0
+"""A cursor is saved in the control group at most this often. The next leader may resend what was sent since."""
+BACK_OFF_SECONDS_MAX = 60.0
+PAUSED_MS = 60_000
+
+Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
+
+LAG = gauge(
+    "dwd.siem.lag",
+    "Age of the oldest record that a sink does not have yet, on the node that sends",
+    "s",
+    labels=("sink",),
+    needed_by=Audience.ON_CALL,
+)
+_EVENTS = counter(
+    "dwd.siem.events",
+    "Events that a sink took, whole or shortened",
+    "{event}",
+    labels=("sink", "form"),
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.siem")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Route:
+    """The local state of a sink. `cursor` may be ahead of the stored one."""
+
+    kept: Kept[Sink]
+    cursor: Cursor
+    task: asyncio.Task[None] | None = None
+    batch: int = BATCH_RECORDS
+    read: Sequence[Record] = field(default=(), repr=False)
+    """The records read last. An archived segment is read once, and sent in many batches."""
+    waiting_since_ms: int = 0
+    back_off_seconds: float = 0.0
+    due: float = -math.inf
+    saved: float = -math.inf
+
+
+class SiemExporter:
+    """A worker. It starts a round for each sink that has none under way, and does not wait for them."""
+
+    name = "siem.courier"
+    idle_seconds = 1.0
+
+    def __init__(self, store: SinkStore, outbox: Outbox, send: Send, clock: Clock, tasks: Tasks) -> None:
+        self._store, self._outbox, self._send, self._clock, self._tasks = store, outbox, send, clock, tasks
+        self._routes: dict[str, _Route] = {}
+        self._worked_ms = clock.unix_ms()
+
+    async def work(self) -> Progress:
+        self._worked_ms = self._clock.unix_ms()
+        known = {kept.name: kept for kept in self._store.known()} if self._outbox.leads() else {}
+        for name, route in list(self._routes.items()):
+            if name not in known or not _is_same(known[name].value, route.kept.value):
+                if route.task is not None:
+                    route.task.cancel()
+                del self._routes[name]
+        for name, kept in known.items():
+            route = self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor))
+            if route.task is None or route.task.done():
+                route.kept = kept
+                route.task = self._tasks.spawn(self._round(route), name=name)
+        return Progress.IDLE
+
+    def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
+        """Yields each sink's lag. While the worker is paused, all lag from then on: they lack the pause's record."""
+        now_ms = self._clock.unix_ms()
+        since = {name: route.waiting_since_ms for name, route in self._routes.items()}
+        if now_ms - self._worked_ms > PAUSED_MS:
+            sinks = self._store.known() if self._outbox.leads() else ()
+            since = {kept.name: since.get(kept.name) or self._worked_ms for kept in sinks}
+        for name, since_ms in since.items():
+            yield max(0, now_ms - (since_ms or now_ms)) / 1000, {"sink": name}
+
+    async def _round(self, route: _Route) -> None:
+        began = self._clock.monotonic()
+        try:
+            while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
+                if not await self._step(route):
+                    break
+                await asyncio.sleep(0)  # a sink that takes none of the records makes no step wait
+        except DwError as error:
+            self._fail(route, f"this node cannot send: {error.message}")
+        if route.cursor != route.kept.value.cursor and self._clock.monotonic() >= route.saved + SAVE_SECONDS:
+            route.saved = self._clock.monotonic()
+            with suppress(DwError):  # sending goes on without control, and a later round saves the cursor
+                await self._store.advance(route.kept, route.cursor)
+
+    async def _step(self, route: _Route) -> bool:
+        """Sends one batch. Returns whether there may be more."""
+        records, sink = await self._next_records(route), route.kept.value
+        route.waiting_since_ms = stamp_ms(records[0].stamp) if records else 0
+        if not records:
+            route.cursor = route.cursor.without_failure()
+            return False
+        wanted, secret = [one for one in records if sink.takes(one.act)], self._store.secret(route.kept)
+        receipt, form = await self._send(sink, secret, wanted) if wanted else Receipt(taken=0), "whole"
+        if receipt.blames_event and len(wanted) == 1:
+            receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
+        _EVENTS.add(receipt.taken, sink=sink.name, form=form)
+        if not receipt.failure:
+            last, route.back_off_seconds = records[-1], 0.0
+            route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))
+            route.batch = min(BATCH_RECORDS, 2 * route.batch)
+            return True
+        lacking = wanted[receipt.taken]
+        route.cursor = replace(
+            route.cursor, next=lacking.sequence, previous=lacking.previous, taken_ms=stamp_ms(lacking.stamp)
+        )
+        if receipt.blames_event and len(wanted) > 1:
+            route.batch = 1  # the event that it objects to is found by sending it alone
+        else:
+            self._fail(route, receipt.failure)
+        return True
+
+    async def _next_records(self, route: _Route) -> Sequence[Record]:
+        route.read = [one for one in route.read if one.sequence >= route.cursor.next]
+        if not route.read:
+            route.cursor, route.read = await self._outbox.read(route.kept.name, route.cursor, route.batch)
+        records = route.read[: route.batch]
+        fitting = sum(size <= BATCH_BYTES for size in accumulate(len(one.body) for one in records))
+        return records[: max(1, fitting)]
+
+    def _fail(self, route: _Route, failure: str) -> None:
+        if not route.cursor.failure:
+            _log.warning("a sink takes no events", sink=route.kept.name, reason=failure)
+        since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
+        route.cursor = replace(route.cursor, failure=failure, failing_since_ms=since_ms)
+        route.waiting_since_ms = route.waiting_since_ms or since_ms
+        route.back_off_seconds = min(BACK_OFF_SECONDS_MAX, 2 * route.back_off_seconds or 1.0)
+        route.due = self._clock.monotonic() + route.back_off_seconds
+
+
+def _is_same(one: Sink, other: Sink) -> bool:
+    return replace(one, cursor=other.cursor) == other

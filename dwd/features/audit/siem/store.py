@@ -1,0 +1,71 @@
+"""Keeps each sink with its cursor in one record of control. Its secret is sealed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
+from dwd.features.audit.siem.core.sinks import Cursor, Sink
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import Kept, Records
+from dwd.net.keys.keyring import Keyring
+
+KIND = "siem.sink"
+SINKS_MAX = 8
+"""All sinks together fit the one page that `known` reads."""
+
+
+class SinkStore:
+    """Calls that wait are linearizable, and raise what `Records` raises."""
+
+    def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
+        self._view = meta.view
+        self._records = Records(KIND, Sink, meta=meta, clock=clock, ring=ring)
+
+    def known(self) -> tuple[Kept[Sink], ...]:
+        """Returns the sinks by this node's copy of control."""
+        return self._records.known(self._view)
+
+    async def all(self) -> list[Sink]:
+        return [kept.value async for kept in self._records.each()]
+
+    async def find(self, name: str) -> Kept[Sink]:
+        """Raises NotFound."""
+        if (kept := await self._records.find(name)) is None:
+            hint = "`dwctl security siem list` shows them"
+            raise NotFound("siem.no_such_sink", f"there is no sink {name[:64]!r}", hint=hint)
+        return kept
+
+    def secret(self, kept: Kept[Sink]) -> str:
+        return self._records.secret(kept).decode()
+
+    async def add(self, sink: Sink, secret: str, *, replacing: bool, keeps_cursor: bool) -> Sink:
+        """Returns the sink as it is kept. Raises AlreadyExists, and InvalidArgument where there is no room."""
+        others = {one.name: one for one in await self.all()}
+        old = others.pop(sink.name, None)
+        if old is not None and not replacing:
+            message = f"there is a sink {sink.name} already"
+            raise AlreadyExists("siem.sink_exists", message, hint="--replace puts this one in its place")
+        if len(others) >= SINKS_MAX:
+            message = f"a cluster has at most {SINKS_MAX} sinks"
+            raise InvalidArgument("siem.sinks_full", message, hint="`dwctl security siem remove` makes room")
+        if old is not None and keeps_cursor:
+            sink = replace(sink, cursor=old.cursor.without_failure())
+        await self._records.put(sink.name, sink, expected=None if replacing else ABSENT, secret=secret.encode())
+        return sink
+
+    async def advance(self, kept: Kept[Sink], cursor: Cursor) -> None:
+        """Raises Conflict if the sink was changed or removed meanwhile."""
+        await self._records.put(kept.name, replace(kept.value, cursor=cursor), expected=kept.revision)
+
+    async def remove(self, name: str) -> None:
+        """Raises NotFound."""
+        await self.find(name)
+        await self._records.remove(name)
+
+
+async def oldest_needed(meta: MetaClient, clock: Clock) -> int | None:
+    """Returns the sequence number of the first record that some sink still needs, or None without sinks."""
+    return min((sink.cursor.next for sink in await SinkStore(meta, clock).all()), default=None)

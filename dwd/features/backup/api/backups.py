@@ -1,0 +1,130 @@
+"""The Backups service: messages in, messages out; the verbs stand in `dwd.features.backup.capture`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import job_name, stamp_ms
+from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
+from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.catalogue.entries import Policy, policies, repos
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.retention import Retention
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.maintenance.status import maintenance_status
+from dwd.features.backup.schedules import Schedule, schedules
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import backups_pb2 as pb
+from dwd.pb.admin.v1 import backups_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class BackupsServicer(backups_pb2_grpc.BackupsServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        backups_pb2_grpc.add_BackupsServicer_to_server(self, server)
+
+    async def SetBackupPolicy(self, request: pb.SetBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
+        parts, name = self._context.dr, request.name
+        old, schedule = await policies(parts).find(name), await schedules(parts).find(schedule_name(name))
+        wanted = _settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
+        wanted.MergeFrom(request.settings)
+        if not wanted.repo:
+            raise InvalidArgument("backup.no_repo", "a policy needs a repository", hint="name one with --repo")
+        timetable = Timetable(cron=wanted.schedule, zone=wanted.zone, window_seconds=wanted.window_seconds)
+        policy = _policy(wanted)
+        await set_policy(parts, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))
+        return await _info(parts, name, policy)
+
+    async def ListBackupPolicies(
+        self, request: pb.ListBackupPoliciesRequest, context: Context
+    ) -> pb.ListBackupPoliciesReply:
+        parts = self._context.dr
+        if not request.name:
+            return pb.ListBackupPoliciesReply(policies=await policy_infos(parts))
+        policy = await require_policy(parts, request.name)
+        return pb.ListBackupPoliciesReply(policies=[await _info(parts, request.name, policy)])
+
+    async def RemoveBackupPolicy(
+        self, request: pb.RemoveBackupPolicyRequest, context: Context
+    ) -> pb.RemoveBackupPolicyReply:
+        await remove_policy(self._context.dr, request.name)
+        return pb.RemoveBackupPolicyReply()
+
+
+def _policy(settings: pb.BackupSettings) -> Policy:
+    return Policy(
+        repo=settings.repo,
+        scope=Scope(bucket=settings.bucket, prefix=settings.prefix),
+        continuous=settings.continuous,
+        urgent=settings.urgent,
+        bytes_per_second=settings.bytes_per_second,
+        hold_bytes=settings.hold_bytes,
+        rpo_seconds=settings.rpo_objective_seconds,
+        retention=Retention(
+            last=settings.keep_last,
+            daily=settings.keep_daily,
+            weekly=settings.keep_weekly,
+            monthly=settings.keep_monthly,
+            yearly=settings.keep_yearly,
+            point_in_time_days=settings.keep_point_in_time_days,
+            zone=settings.zone,
+        ),
+    )
+
+
+def _settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
+    keep = policy.retention
+    return pb.BackupSettings(
+        repo=policy.repo,
+        bucket=policy.scope.bucket,
+        prefix=policy.scope.prefix,
+        schedule=schedule.timetable.cron if schedule else "",
+        zone=keep.zone,
+        window_seconds=schedule.timetable.window_seconds if schedule else 0,
+        continuous=policy.continuous,
+        urgent=policy.urgent,
+        bytes_per_second=policy.bytes_per_second,
+        hold_bytes=policy.hold_bytes,
+        rpo_objective_seconds=policy.rpo_seconds,
+        keep_last=keep.last,
+        keep_daily=keep.daily,
+        keep_weekly=keep.weekly,
+        keep_monthly=keep.monthly,
+        keep_yearly=keep.yearly,
+        keep_point_in_time_days=keep.point_in_time_days,
+    )
+
+
+async def policy_infos(parts: DrContext) -> list[pb.BackupPolicyInfo]:
+    """Tells how every policy stands. Raises what asking control raises."""
+    return [await _info(parts, kept.name, kept.value) async for kept in policies(parts).each()]
+
+
+async def _info(parts: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
+    status, repo = await status_of(parts, name, policy), await repos(parts).find(policy.repo)
+    verifications = await maintenance_status(parts, repo) if repo else []
+    last, job = status.track.last, status.job
+    return pb.BackupPolicyInfo(
+        name=status.name,
+        settings=_settings(status.policy, status.schedule),
+        last_backup=f"b{last.backup}" if last else "",
+        last_backup_unix_ms=stamp_ms(last.cut) if last else 0,
+        next_unix_ms=status.schedule.due_unix_ms if status.schedule else 0,
+        running_job=job_name(job.job) if job and not job.over else "",
+        rpo_seconds=status.rpo_seconds,
+        recoverable_until_unix_ms=status.recoverable_unix_ms,
+        held_bytes=status.held_bytes,
+        alarms=[*status.alarms, *(one.alarm for one in verifications if one.alarm)],
+    )

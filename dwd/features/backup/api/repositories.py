@@ -1,0 +1,205 @@
+"""The Repositories service. The work stands in `dwd.features.backup.maintenance`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.ids import job_name, stamp_ms
+from dwd.features.backup.capture.policies import require_policy
+from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
+from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.maintenance import registry
+from dwd.features.backup.maintenance.legal_holds import legal_hold, set_legal_hold
+from dwd.features.backup.maintenance.status import MaintenanceStatus, maintenance_status, schedule_maintenance
+from dwd.features.backup.repository.chain import read_chain
+from dwd.features.backup.repository.core.values import Manifest, Window
+from dwd.features.backup.repository.identities import parse_identity
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository
+from dwd.meta.core.control.rows import NodeRow
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import repositories_pb2 as pb
+from dwd.pb.admin.v1 import repositories_pb2_grpc
+from dwd.runtime.concurrency import for_each_concurrent
+
+Context = grpc.aio.ServicerContext[Any, Any]
+PROBE_SECONDS = 15.0
+LISTED_MAX = 5_000
+_log = structlog.get_logger("dwd.admin")
+
+
+class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
+    """Answers for one node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        repositories_pb2_grpc.add_RepositoriesServicer_to_server(self, server)
+
+    async def AddRepository(self, request: pb.AddRepositoryRequest, context: Context) -> pb.RepositoryInfo:
+        wish = registry.RepoSpec(
+            name=request.name,
+            location=request.location,
+            by=str(peer_of(context)),
+            recipients=tuple(request.recipients),
+            escrows=tuple(request.escrows),
+            lock_days=request.lock_days,
+            identity=parse_identity(request.identity) if request.identity else None,
+            take_over=request.take_over,
+        )
+        repository = await registry.add_repo(self._context.dr, wish, self._probe)
+        _log.info("repository added", repo=wish.name, location=wish.location, taken_over=wish.take_over, by=wish.by)
+        return await self._info(wish.name, repository)
+
+    async def ListRepositories(self, request: pb.ListRepositoriesRequest, context: Context) -> pb.ListRepositoriesReply:
+        found = [await self._info(kept.name) async for kept in repos(self._context.dr).each()]
+        return pb.ListRepositoriesReply(repositories=found)
+
+    async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
+        try:
+            repository = await open_named(self._context.dr, request.name)
+        except DwError as error:
+            info = await self._info(request.name)
+            info.alarms.append(f"{request.name} cannot be opened: {error.message}")
+            return info
+        return await self._info(request.name, repository)
+
+    async def RemoveRepository(self, request: pb.RemoveRepositoryRequest, context: Context) -> pb.RemoveRepositoryReply:
+        await registry.remove_repo(self._context.dr, request.name)
+        _log.info("repository removed", repo=request.name, by=str(peer_of(context)))
+        return pb.RemoveRepositoryReply()
+
+    async def ChangeRecipients(self, request: pb.ChangeRecipientsRequest, context: Context) -> pb.RepositoryInfo:
+        repository = await open_named(self._context.dr, request.name, writable=True)
+        for recipient in (*request.add, *request.add_escrows):
+            await repository.add_recipient(recipient, escrow=recipient in request.add_escrows)
+            _log.info("recipient added", repo=request.name, recipient=recipient, by=str(peer_of(context)))
+        for recipient in request.remove:
+            await repository.remove_recipient(recipient)
+            _log.info("recipient removed", repo=request.name, recipient=recipient, by=str(peer_of(context)))
+        return await self._info(request.name, repository)
+
+    async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:
+        zone, by = request.zone or "UTC", str(peer_of(context))
+        await schedule_maintenance(self._context.dr, request.name, request.work, request.cron, zone=zone, by=by)
+        return await self._info(request.name)
+
+    async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
+        repository = await open_named(self._context.dr, request.name)
+        made = {kept.value.backup: kept.value async for kept in runs(self._context.dr, request.name).each()}
+        reader, reply = Reader(repository), pb.ListBackupsReply()
+        if request.backup:
+            manifests = [await reader.manifest(request.backup)]
+        else:
+            chain = await read_chain(repository, stubs=False, newest=max(made, default=0))
+            manifests = [one for one in chain.manifests if request.policy in {"", one.policy}][-LISTED_MAX:]
+            if request.policy and not (manifests or chain.damage):
+                await require_policy(self._context.dr, request.policy)
+            reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
+            await self._add_spans(reply, request, await reader.windows(request.policy))
+        for manifest in manifests:
+            reply.backups.append(_backup(manifest, made.get(manifest.number), await legal_hold(repository, manifest)))
+        return reply
+
+    async def HoldBackup(self, request: pb.HoldBackupRequest, context: Context) -> pb.HoldBackupReply:
+        reason, by = None if request.release else request.reason, str(peer_of(context))
+        job = await set_legal_hold(self._context.dr, request.name, request.backup, reason)
+        _log.info("legal hold changed", repo=request.name, backup=request.backup, held=not request.release, by=by)
+        return pb.HoldBackupReply(job=job_name(job) if job else "")
+
+    async def ProbeDirectory(self, request: pb.ProbeDirectoryRequest, context: Context) -> pb.ProbeDirectoryReply:
+        await registry.check_directory(self._context.dr, request.location, request.file)
+        return pb.ProbeDirectoryReply()
+
+    async def _probe(self, location: str, file: str) -> None:
+        """Asks the other nodes. One that is down must not keep anybody from a backup or a restore."""
+        context, request = self._context, pb.ProbeDirectoryRequest(location=location, file=file)
+
+        async def ask(row: NodeRow) -> None:
+            try:
+                stub = repositories_pb2_grpc.RepositoriesStub(context.channels.to(row.node))
+                await call(stub.ProbeDirectory, request, seconds=PROBE_SECONDS, mutation=False)
+            except DwError as error:
+                if not error.retryable:
+                    raise InvalidArgument(error.code, f"on {row.name}: {error.message}", hint=error.hint) from error
+                _log.warning("a node was not asked whether it sees a repository", peer=row.name, location=location)
+
+        await for_each_concurrent(
+            [row for row in context.meta.view.topology().nodes if row.node != context.node], ask, at_once=16
+        )
+
+    async def _add_spans(
+        self, reply: pb.ListBackupsReply, request: pb.ListBackupsRequest, windows: Sequence[Window]
+    ) -> None:
+        for window in [one for one in windows if one.first < one.last][-LISTED_MAX:]:
+            reply.windows.add(
+                policy=window.policy, from_unix_ms=stamp_ms(window.first), to_unix_ms=stamp_ms(window.last)
+            )
+        async for kept in gaps(self._context.dr, request.name).each(request.policy and f"{request.policy}/"):
+            gap = kept.value
+            end = min(
+                (stamp_ms(one.first) for one in windows if one.policy == gap.policy and one.first > gap.since),
+                default=0,
+            )
+            reply.gaps.add(policy=gap.policy, from_unix_ms=stamp_ms(gap.since), to_unix_ms=end, reason=gap.reason)
+        del reply.gaps[:-LISTED_MAX]
+
+    async def _info(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
+        kept = await require_repo(self._context.dr, name)
+        repo, works = kept.value, await maintenance_status(self._context.dr, kept)
+        info = pb.RepositoryInfo(
+            name=name,
+            location=repo.location,
+            read_only=repo.read_only,
+            added_unix_ms=repo.added_unix_ms,
+            added_by=repo.added_by,
+            upkeep=map(_upkeep, works),
+            alarms=[one.alarm for one in works if one.alarm],
+        )
+        if opened is not None:
+            config = opened.config
+            info.fingerprint, info.owner, info.lock_days = opened.fingerprint, config.owner, config.lock_days
+            for one in config.recipients:
+                (info.escrows if one.escrow else info.recipients).append(one.recipient)
+            if not repo.read_only and config.owner != self._context.cluster:
+                info.alarms.append(f"cluster {config.owner} has taken {name} over")
+        return info
+
+
+def _upkeep(standing: MaintenanceStatus) -> pb.UpkeepInfo:
+    info = pb.UpkeepInfo(work=standing.work, overdue=standing.overdue)
+    if schedule := standing.schedule:
+        info.schedule, info.next_unix_ms = f"{schedule.timetable.cron} {schedule.timetable.zone}", schedule.due_unix_ms
+    if verdict := standing.verdict:
+        info.verdict, info.ended_unix_ms, info.summary = verdict.outcome, verdict.ended_unix_ms, verdict.summary
+        info.findings.extend(verdict.findings)
+    return info
+
+
+def _backup(manifest: Manifest, run: Run | None, held: str) -> pb.StoredBackup:
+    info = pb.StoredBackup(
+        backup=manifest.id,
+        policy=manifest.policy,
+        bucket=manifest.scope.bucket,
+        prefix=manifest.scope.prefix,
+        cut_unix_ms=stamp_ms(manifest.cut),
+        versions=manifest.versions,
+        object_bytes=manifest.object_bytes,
+        merkle_root=manifest.merkle_root,
+        content_root=manifest.content_root,
+        legal_hold=held,
+        locked_until_unix_ms=manifest.locked_until_unix_ms,
+    )
+    if run is not None and run.job:
+        info.job, info.added_bytes = job_name(run.job), run.added_bytes
+        info.took_ms = run.ended_unix_ms - run.started_unix_ms
+    return info

@@ -1,0 +1,44 @@
+"""The Restores service: what a restore brought back, and its proof."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.ids import job_name, parse_job_name, stamp_ms
+from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.history import record_of
+from dwd.pb.admin.v1 import restores_pb2 as pb
+from dwd.pb.admin.v1 import restores_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class RestoresServicer(restores_pb2_grpc.RestoresServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        restores_pb2_grpc.add_RestoresServicer_to_server(self, server)
+
+    async def GetRestore(self, request: pb.GetRestoreRequest, context: Context) -> pb.RestoreInfo:
+        record = await record_of(self._context.dr, parse_job_name(request.job))
+        proof = record.proof if record.ended_unix_ms else None
+        return pb.RestoreInfo(
+            job=job_name(record.job),
+            repo=record.repo,
+            backup=record.backup,
+            recovered=time_of(record.recovered) if record.backup else "",
+            recovered_unix_ms=stamp_ms(record.recovered),
+            started_unix_ms=stamp_ms(record.started),
+            ended_unix_ms=record.ended_unix_ms,
+            notes=record.notes,
+            remaining=record.remaining,
+            proof=None if proof is None else pb.RestoreProof(**asdict(proof), manifest_root=record.manifest_root),
+        )

@@ -1,0 +1,34 @@
+"""Says when a target keeps runs and shipments from going on, and makes room on one that is full."""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.base.errors import DwError
+from dwd.features.backup.catalogue.entries import PRUNE_KIND, prune_schedule
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.schedules import schedules
+
+_log = structlog.get_logger("dwd.dr")
+
+_ABSENT = frozenset({"repository.none", "repository.unmounted"})
+
+
+def is_blocked(error: DwError) -> bool:
+    """Returns whether the error says that the target is full or not mounted."""
+    return is_full(error) or error.code in _ABSENT
+
+
+async def start_prune(parts: DrContext, repo: str) -> None:
+    """Starts the scheduled prune ahead of its time. Without a schedule, people decide when backups go."""
+    if await schedules(parts).find(prune_schedule(repo)) is None:
+        return
+    try:
+        await parts.jobs().start(
+            PRUNE_KIND, {"repo": repo}, agreed="", force=False, asked_by="full target", deadline=parts.deadline()
+        )
+    except DwError as error:
+        if error.retryable:
+            raise
+        _log.warning("a full repository cannot be pruned", repo=repo, reason=error.message)

@@ -1,0 +1,169 @@
+"""Turns the images of a shard into saved versions, and copies the blocks that the repository lacks.
+
+Invariant: bytes are given up only after the shard has confirmed that they were sought where they belong.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.errors import Corrupt, NotFound, Unavailable
+from dwd.features.backup.capture.holds import history_lost
+from dwd.features.backup.capture.pace import Pace
+from dwd.features.backup.capture.scope_watcher import ScopeWatcher
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import SavedBlock, SavedChange, SavedVersion, VersionName
+from dwd.features.backup.repository.blobs import BlobWriter
+from dwd.meta.core.shard.changelog.commands import VersionImage
+from dwd.meta.core.shard.queries import FindBlocks, GetBlocks
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.regions.replication.messages import Piece
+from dwd.regions.replication.payload_codec import read_extent
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.observability.metrics import Audience, counter
+
+_log = structlog.get_logger("dwd.dr")
+
+BLOCKS_AT_ONCE = 4
+"""Each is in memory twice for a moment. With the pack that is being filled, a copier holds some 50 MiB."""
+BLOCKS_A_ROUND = 256
+READ_SECONDS = 60.0
+ABSENCE_SECONDS = 300.0
+"""A copier waits so long for devices that are away, and then goes on without their blocks."""
+AGAIN_SECONDS = 1.0
+_EXTENT = struct.Struct(">III")
+
+_COPIED = counter(
+    "dwd.backup.copied", "Bytes of blocks that were read for repositories", "By", needed_by=Audience.PLANNERS
+)
+
+
+class Copier:
+    """Copies for one run or shipment. Raises Conflict HISTORY_LOST, and what reading and the target raise."""
+
+    def __init__(self, parts: DrContext, watcher: ScopeWatcher, blobs: BlobWriter, pace: Pace) -> None:
+        self._parts, self._watcher, self._blobs, self._pace = parts, watcher, blobs, pace
+        self._alone = asyncio.Lock()
+        self._patient_until: float | None = None
+
+    async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
+        """Returns a change for each image. Their blobs are durable after the writer's next flush."""
+        opened = [self._watcher.opened(image, image.content) if image.content else None for image in images]
+        sound = (image for image, row in zip(images, opened, strict=True) if row)
+        copied = iter(await self._copy([placed for image in sound for placed in image.blocks]))
+        changes = []
+        for image, row in zip(images, opened, strict=True):
+            name, after = VersionName(bucket=image.bucket, key=image.key, version=image.version), None
+            if image.content is not None:
+                content, inline = row or (replace(image.content, sealing=b""), None if image.content.size else b"")
+                blocks = [next(copied) for _ in image.blocks] if row else []
+                if row and image.manifest:
+                    blocks = await self._listed(image, content.size)
+                whole = tuple(filter(None, blocks)) if all(blocks) else ()
+                after = SavedVersion(name=name, content=content, versioned=image.versioned, inline=inline, blocks=whole)
+                if after.unsaved:
+                    _log.error("a version cannot be read for a backup", bucket=name.bucket, key=name.key)
+            changes.append(SavedChange(stamp=image.stamp, name=name, after=after))
+        await self._pace.spend(sum(len(image.inline or b"") for image in images))
+        return changes
+
+    async def _listed(self, image: VersionImage, size: int) -> list[SavedBlock | None]:
+        blocks: list[SavedBlock | None] = []
+        offset = 0
+        while offset < size:
+            query = GetBlocks(
+                bucket=image.bucket,
+                key=image.key,
+                manifest=image.manifest,
+                offset=offset,
+                length=size - offset,
+                limit=BLOCKS_A_ROUND,
+            )
+            try:
+                page = await self._parts.meta.read(query, deadline=self._parts.deadline())
+            except NotFound as error:
+                raise history_lost(f"the hold has let go of {image.bucket}/{image.key}") from error
+            if not page.blocks:
+                return [None]
+            blocks += await self._copy(page.blocks)
+            offset = page.blocks[-1].end
+        return blocks
+
+    async def _copy(self, extents: Sequence[PlacedBlock]) -> list[SavedBlock | None]:
+        """Returns None in place of an extent that cannot be read.
+
+        An extent that is less than its block is always read: only then its length and checksum are known.
+        """
+        if not extents:
+            return []
+        saved = [_described(placed, placed.content) for placed in extents]
+        lacking = await self._blobs.lacking([one.blob for one in saved])
+        unreadable: set[bytes] = set()
+
+        async def copy(at: int) -> None:
+            placed = extents[at]
+            if not placed.length and saved[at].blob not in lacking:
+                return
+            lacking.discard(saved[at].blob)
+            async with self._alone if self._pace.gentle else nullcontext():
+                if (piece := await self._read(placed)) is None:
+                    unreadable.add(saved[at].blob)
+                    return
+                saved[at] = _described(placed, piece)
+                if not placed.length or await self._blobs.lacking([saved[at].blob]):
+                    await self._blobs.put(saved[at].blob, piece.data)
+                _COPIED.add(piece.length)
+                await self._pace.spend(piece.length)
+
+        await for_each_concurrent(range(len(extents)), copy, at_once=BLOCKS_AT_ONCE)
+        return [None if one.blob in unreadable else one for one in saved]
+
+    async def _read(self, placed: PlacedBlock) -> Piece | None:
+        parts, waited = self._parts, False
+        while True:
+            deadline, length = parts.deadline(READ_SECONDS), placed.content.length
+            try:
+                async with parts.objects.budgets.reading.holding(length, deadline=deadline, line=__name__):
+                    piece = await read_extent(parts.objects, placed, deadline=deadline)
+            except (Corrupt, Unavailable) as error:
+                sought, placed = placed, await self._relocated(placed)
+                if placed != sought:
+                    continue
+                if isinstance(error, Corrupt):
+                    return None
+                self._patient_until, waited = self._patient_until or parts.deadline(ABSENCE_SECONDS), True
+                if parts.clock.monotonic() >= self._patient_until:
+                    return None
+                await asyncio.sleep(AGAIN_SECONDS)
+            else:
+                if waited:
+                    self._patient_until = None
+                return piece
+
+    async def _relocated(self, placed: PlacedBlock) -> PlacedBlock:
+        """Returns where an extent lies now. Raises Unavailable if its block has gone, so that rows are read anew."""
+        meta, owned = self._parts.meta, placed.owned
+        query = FindBlocks(blocks=(owned.stored.block,))
+        found = await meta.read_key(owned.bucket, owned.key, query, deadline=self._parts.deadline())
+        if not found.blocks:
+            raise Unavailable("backup.moved", "a block was stored anew while it was copied", hint="try again")
+        return replace(placed, owned=found.blocks[0])
+
+
+def _described(placed: PlacedBlock, stored: StoredBlock | BundleMember | Piece) -> SavedBlock:
+    return SavedBlock(
+        blob=placed.content.block + _EXTENT.pack(placed.start, placed.length, stored.crc32c),
+        length=stored.length,
+        crc32c=stored.crc32c,
+        plain=stored.plain,
+        packing=stored.packing,
+        within=placed.within,
+        salt=placed.salt,
+    )

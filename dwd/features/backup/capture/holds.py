@@ -1,0 +1,139 @@
+"""Works with one hold in all shards of its scope."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from itertools import accumulate
+from operator import attrgetter
+
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import GroupId, JobId, Stamp, stamp_ms
+from dwd.features.backup.context import DrContext
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.shard.changelog.commands import (
+    HISTORY_LOST,
+    GetHolds,
+    HistoryCommand,
+    HistoryPage,
+    HoldRow,
+    ImagesAnswer,
+    TrimHistory,
+    VersionImage,
+)
+from dwd.runtime.concurrency import for_each_concurrent
+
+SHARDS_AT_ONCE = 8
+SKEW_SECONDS_MAX = 5.0
+CHANGES_A_PAGE = 128
+_CHANGE_BYTES = 1024
+_STAMP = attrgetter("stamp")
+
+
+def hold_name(policy: str, job: JobId) -> str:
+    """Returns the name of the hold under which this job takes a base."""
+    return f"{policy}/{job}"
+
+
+def hold_origin(hold: str) -> tuple[str, JobId]:
+    """Returns the policy and the job in the name of a hold."""
+    policy, _, job = hold.partition("/")
+    return policy, JobId(int(job))
+
+
+def history_lost(reason: str) -> Conflict:
+    """Returns the error after which only a new backup helps."""
+    return Conflict(HISTORY_LOST, reason, hint="run the backup again; if this stays, raise the policy's --hold-bytes")
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    """Every call raises what asking and proposing raise. A job passes its `fence`."""
+
+    parts: DrContext
+    name: str
+    shards: tuple[GroupId, ...]
+    fence: Fence | None = None
+
+    async def send(self, command: HistoryCommand, shards: Iterable[GroupId] | None = None) -> dict[GroupId, Stamp]:
+        """Has the shards carry out a command to its end, and returns the stamps at which they were done."""
+        stamps = {}
+
+        async def tell(shard: GroupId) -> None:
+            more = True
+            while more:
+                receipt = await self.parts.meta.shard(shard, command, deadline=self.parts.deadline(), fence=self.fence)
+                stamps[shard], more = receipt.stamp, receipt.more
+
+        await for_each_concurrent(self.shards if shards is None else shards, tell, at_once=SHARDS_AT_ONCE)
+        return stamps
+
+    async def cut(self) -> Stamp:
+        """Returns a stamp that is above every write acknowledged so far, and below every write that is yet to come.
+
+        Shards have their own clocks. So each gets a command that does nothing, until all have passed the foremost.
+        """
+        mark, deadline = TrimHistory(hold=self.name, through=Stamp(0)), self.parts.deadline()
+        stamps = await self.send(mark)
+        cut = max(stamps.values())
+        while behind := [shard for shard, stamp in stamps.items() if stamp < cut]:
+            stamps = await self.send(mark, behind)
+            if (least := min(stamps.values())) < cut:
+                skew = (stamp_ms(cut) - stamp_ms(least) + 1) / 1000
+                if skew > SKEW_SECONDS_MAX or self.parts.clock.monotonic() > deadline:
+                    message = f"the clocks of the shards are {skew:.1f} s apart"
+                    raise Unavailable("backup.clocks", message, hint="set the clocks of the nodes right")
+                await asyncio.sleep(skew)
+        return cut
+
+    async def rows(self) -> dict[GroupId, HoldRow]:
+        """Returns the hold as each shard has it. Shards that lack it are left out."""
+        found: dict[GroupId, HoldRow] = {}
+
+        async def ask(shard: GroupId) -> None:
+            answer = await self.parts.meta.read_group(shard, GetHolds(), deadline=self.parts.deadline())
+            found.update((shard, row) for row in answer.holds if row.hold == self.name)
+
+        await for_each_concurrent(self.shards, ask, at_once=SHARDS_AT_ONCE)
+        return found
+
+    def is_whole(self, rows: dict[GroupId, HoldRow]) -> bool:
+        """Returns whether these rows say that every shard still keeps the changes."""
+        return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
+
+    async def changes(
+        self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
+    ) -> tuple[list[VersionImage], Stamp]:
+        """Returns about so many bytes of the shards' next changes, in order, and the stamp up to which none is lacking.
+
+        That stamp is above `after`, if the cut is. Raises Conflict HISTORY_LOST.
+        """
+        images: list[VersionImage] = []
+        for shard in shards:
+            query, more = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE), True
+            while more:
+                page = await self._page(shard, query)
+                images = sorted([*images, *page.images], key=_STAMP)
+                if (full := bisect_left(list(accumulate(map(_weight, images))), bytes_max)) < len(images):
+                    cut = images[full].stamp
+                    del images[bisect_right(images, cut, key=_STAMP) :]
+                if more := page.more and page.images[-1].stamp <= cut:
+                    query = replace(query, after=page.images[-1].stamp, after_number=page.last_number, through=cut)
+        return images, cut
+
+    async def _page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
+        """A change from before a split may name another shard's block, which goes with that shard's history."""
+        try:
+            return await self.parts.meta.read_group(shard, query, deadline=self.parts.deadline())
+        except Unavailable as error:
+            if error.code == "meta.foreign_blocks":
+                rows = await self.rows()
+                if not self.is_whole(rows) or any(row.since > query.after for row in rows.values()):
+                    raise history_lost(f"the hold {self.name} no longer has all changes") from error
+            raise
+
+
+def _weight(image: VersionImage) -> int:
+    return _CHANGE_BYTES + len(image.inline or b"") + len(image.content.headers if image.content else b"")

@@ -1,0 +1,49 @@
+"""Keeps a backup within its bandwidth, and out of the way of clients."""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.features.backup.context import DrContext
+from dwd.runtime.observability.metrics import Counter, instruments
+from dwd.runtime.pacing import Pacer, TokenBucket
+
+LOOK_SECONDS = 0.25
+BUSY_A_SECOND = 10
+"""From so many requests and commands a second on, a backup gives way."""
+PACE = 3.0
+_REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
+
+
+class Pace:
+    """Rests three times as long as it worked while clients are busy. So the slower the node, the longer the rests.
+
+    It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
+    """
+
+    def __init__(self, parts: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:
+        self.gentle = False
+        """Clients are busy: pieces of work are to be small, and to come one after another."""
+        self._parts, self._gives_way = parts, gives_way
+        rate = bytes_per_second
+        self._tokens = TokenBucket(parts.clock, rate=rate, burst=rate) if rate else None
+        self._pacer = Pacer(PACE)
+        self._counters = [one for one in instruments() if isinstance(one, Counter) and one.name in _REQUESTS]
+        self._rested_at = self._looked_at = parts.clock.monotonic()
+        self._seen = self._activity()
+
+    async def spend(self, size: int) -> None:
+        """Returns when the next piece of work may begin, after one of so many bytes."""
+        now = self._parts.clock.monotonic()
+        if self._gives_way and now - self._looked_at >= LOOK_SECONDS:
+            seen = self._activity()
+            self.gentle = seen - self._seen >= BUSY_A_SECOND * (now - self._looked_at)
+            self._seen, self._looked_at = seen, now
+        await asyncio.sleep(self._pacer.pause_after(now - self._rested_at) if self.gentle else 0)
+        while self._tokens is not None and (pause := self._tokens.take(size)):  # noqa: ASYNC110 - waits for time
+            await asyncio.sleep(pause)
+        self._rested_at = self._parts.clock.monotonic()
+
+    def _activity(self) -> float:
+        meta = self._parts.meta
+        return sum(sum(one.values().values()) for one in self._counters) + sum(map(meta.position, meta.shards()))

@@ -1,0 +1,78 @@
+"""Sets and removes the policies of backups."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.ids import job_name
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.base.units import KIB, MIB
+from dwd.features.backup.capture.policy_cursors import RUN_KIND, PolicyCursor, live_runs, policy_cursors
+from dwd.features.backup.catalogue.entries import Policy, check_name, policies
+from dwd.features.backup.catalogue.lookup import require_repo
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.schedules import schedules, set_schedule
+from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX, HOLDS_MAX
+from dwd.objects.context import fresh_bucket
+
+POLICIES_MAX = HOLDS_MAX // 2
+"""A policy has a second hold while it takes a new base."""
+HOLD_BYTES_MIN = 1 * MIB
+BYTES_PER_SECOND_MIN = 64 * KIB
+
+
+def schedule_name(policy: str) -> str:
+    """Returns the name of a policy's schedule."""
+    return f"backup/{policy}"
+
+
+async def require_policy(parts: DrContext, name: str) -> Policy:
+    """Returns a policy. Raises NotFound."""
+    kept = await policies(parts).find(name)
+    if kept is None:
+        hint = "`dwctl backup policy list` shows them"
+        raise NotFound("backup.no_such_policy", f"there is no backup policy {name[:64]!r}", hint=hint)
+    return kept.value
+
+
+async def set_policy(parts: DrContext, name: str, policy: Policy, timetable: Timetable | None, *, by: str) -> None:
+    """Keeps a policy in place of the one of that name. Raises InvalidArgument, NotFound, Conflict."""
+    check_name(name, "policy")
+    _check(policy)
+    for times in filter(None, (timetable, Timetable(cron="daily", zone=policy.retention.zone))):
+        _ = times.next_after(parts.clock.unix_ms())
+    await require_repo(parts, policy.repo, writable=True)
+    known = {kept.name: kept.value async for kept in policies(parts).each()}
+    if len(known.keys() | {name}) > POLICIES_MAX:
+        raise Conflict("backup.policies", f"there may be {POLICIES_MAX} policies", hint="remove one")
+    if policy.scope.bucket and (name not in known or known[name].scope != policy.scope):
+        await fresh_bucket(parts.objects, policy.scope.bucket, deadline=parts.deadline())
+    await policies(parts).put(name, policy)
+    if timetable is None:
+        await schedules(parts).remove(schedule_name(name))
+    else:
+        arguments = {"policy": name}
+        await set_schedule(
+            parts, schedule_name(name), kind=RUN_KIND, arguments=arguments, timetable=timetable, asked_by=by
+        )
+
+
+async def remove_policy(parts: DrContext, name: str) -> None:
+    """Removes a policy and leaves its backups. Raises NotFound, and Conflict while it runs."""
+    await require_policy(parts, name)
+    for job in map(job_name, live_runs(parts, name)):
+        raise Conflict("backup.running", f"job {job} backs this policy up", hint=f"wait, or `dwctl job cancel {job}`")
+    await schedules(parts).remove(schedule_name(name))
+    await policies(parts).remove(name)
+    await policy_cursors(parts).put(name, PolicyCursor())
+
+
+def _check(policy: Policy) -> None:
+    scope = policy.scope
+    if scope.prefix and (not scope.bucket or len(scope.prefix.encode()) > KEY_BYTES_MAX):
+        message = f"a prefix belongs to a bucket, and has at most {KEY_BYTES_MAX} bytes"
+        raise InvalidArgument("backup.scope", message, hint="name the bucket with --bucket")
+    if not HOLD_BYTES_MIN <= policy.hold_bytes <= HELD_BYTES_MAX:
+        raise InvalidArgument("backup.hold_bytes", "a hold keeps 1 MiB to 1 EiB", hint="try --hold-bytes 8GiB")
+    if 0 < policy.bytes_per_second < BYTES_PER_SECOND_MIN:
+        raise InvalidArgument("backup.bandwidth", "the bandwidth is at least 64 KiB a second", hint="0 sets no limit")

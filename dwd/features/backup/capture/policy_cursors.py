@@ -1,0 +1,185 @@
+"""Stores each policy's cursor: its newest backup, and the hold that retains the changelog since that backup."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
+from dwd.features.backup.capture.holds import Hold, hold_origin
+from dwd.features.backup.catalogue.entries import Gap, Policy, Run, gaps
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
+from dwd.meta.core.control.job_rows import JobArgument, JobRow
+from dwd.meta.core.shard.changelog.commands import HoldRow
+from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
+from dwd.meta.records import Records, numbered
+
+_log = structlog.get_logger("dwd.dr")
+
+TRACK_KIND = "backup.track"
+RUN_KIND = "backup.run"
+ANY_MAP = -1
+"""Replaces the epoch in a source that survives splits and merges. Its archive is one stream for all shards."""
+ALL_SHARDS = 0
+"""The number of that stream. In an archive of release 1.1, each shard has a stream under its own number."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """The scope and destination of a backup. A hold is valid only while these stay the same."""
+
+    repo: str = ""
+    scope: Scope = field(default_factory=Scope)
+    shard_map_epoch: int = 0
+    recoveries: int | None = None
+    """The number of quorum recoveries that no longer raise an alarm. Release 1.1 does not record it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """Names some versions whose bytes the repository lacks. `since` is when the oldest of them was written."""
+
+    since: Stamp
+    names: str
+    versions: int = 0
+    found_by: JobId | None = field(default=None, compare=False)
+    """The first run that lacked exactly these versions."""
+
+
+def loss_among(versions: Iterable[SavedVersion]) -> Loss | None:
+    """Returns None if all these versions were saved with their bytes."""
+    if not (found := [one for one in versions if one.unsaved]):
+        return None
+    names = ", ".join(str(one.name) for one in found[:UNSAVED_NAMES_MAX])
+    return Loss(since=min(one.content.modified for one in found), names=names)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PolicyCursor:
+    """The progress of one policy. It exists from before the first hold until the last one is released."""
+
+    source: Source = field(default_factory=Source)
+    hold: str = ""
+    hold_bytes: int = 0
+    """The policy's size limit, as last sent to all shards."""
+    last: Run | None = None
+    archive: int = 0
+    """The folder that the archiver ships to; only the archiver trims the hold then. 0 while it does not ship."""
+    trouble: str = ""
+    """Why the archiver's last attempt failed."""
+    archiver_blocked: bool = False
+    """Whether it failed because the target is full or not mounted."""
+    blocked: str = ""
+    """Why the target blocked a run. It is cleared when a run succeeds."""
+    pruned_for: JobId | None = None
+    """The last run that has asked for a prune."""
+    wanted: int = 0
+    """The archiver ships up to this stamp even if nothing has changed."""
+    loss: Loss | None = None
+    """While this is set, every run is a base backup, which retries the missing bytes."""
+    control: bytes = b""
+    """The `control_digest` of the newest control state in the repository. Release 1.1 does not record it."""
+    control_changed_unix_ms: int = 0
+    """When the control state was first seen to differ from that digest."""
+
+
+def control_digest(saved: bytes) -> bytes:
+    """Returns the digest of a `SavedControl`, given as JSON."""
+    return hashlib.sha256(saved).digest()
+
+
+def policy_cursors(parts: DrContext) -> Records[PolicyCursor]:
+    """Returns the cursors, keyed by policy name."""
+    return parts.records(TRACK_KIND, PolicyCursor)
+
+
+def source_of(parts: DrContext, policy: Policy) -> Source:
+    """Returns the source that a new base of the policy gets."""
+    inherited = parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+    epoch = ANY_MAP if inherited else _epoch(parts)
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_recoveries(parts)))
+
+
+def _recoveries(parts: DrContext) -> list[Stamp]:
+    """Returns when the cluster was recovered from the loss of a quorum."""
+    return [row.changed for row in parts.meta.view.topology().settings if row.name.startswith("recovery.")]
+
+
+def is_recovered_since_base(parts: DrContext, track: PolicyCursor) -> bool:
+    """Returns whether a quorum was recovered since the base. A base of release 1.1 whose job is gone counts as old."""
+    if track.last is None:
+        return False
+    if track.source.recoveries is not None:
+        return track.source.recoveries < len(_recoveries(parts))
+    base = parts.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
+    return any(base is None or base.created < stamp for stamp in _recoveries(parts))
+
+
+def is_current(parts: DrContext, policy: Policy, source: Source) -> bool:
+    """Returns whether a hold that was set for the source still serves the policy."""
+    same = (source.repo, source.scope) == (policy.repo, policy.scope)
+    return same and source.shard_map_epoch in {ANY_MAP, _epoch(parts)}
+
+
+def is_outdated(parts: DrContext, source: Source) -> bool:
+    """Returns whether the next split would invalidate this source, but not the source of a new base."""
+    return source.shard_map_epoch != ANY_MAP and parts.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+
+
+def _epoch(parts: DrContext) -> int:
+    return parts.meta.view.topology().shard_map.epoch
+
+
+def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
+    """Returns the shards whose changes each stream of the source's archive holds."""
+    return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
+
+
+async def hold_of(parts: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
+    """Returns the cursor's hold in the current shards, and its rows."""
+
+    async def look() -> tuple[Hold, dict[GroupId, HoldRow]]:
+        hold = Hold(parts, track.hold, shards_of(parts, track.source.scope))
+        return hold, await hold.rows()
+
+    return await parts.meta.following(look, deadline=parts.deadline())
+
+
+def shards_of(parts: DrContext, scope: Scope) -> tuple[GroupId, ...]:
+    """Returns the shards that may have versions of a scope. Raises Unavailable while this node knows of none."""
+    _ = parts.meta.view.shard_ranges()
+    return parts.meta.holders(scope.bucket) if scope.bucket else parts.meta.shards()
+
+
+def live_runs(parts: DrContext, policy: str) -> list[JobId]:
+    """Returns a policy's unfinished runs, oldest first, from the local replica of the control group."""
+    return [row.job for row in runs_of(parts.meta.view.live_jobs(), policy)]
+
+
+def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
+    """Returns the jobs that are backup runs of the policy."""
+    return [row for row in jobs if row.kind == RUN_KIND and JobArgument(name="policy", value=policy) in row.arguments]
+
+
+async def end_archive(parts: DrContext, policy: str, archive: int, since: Stamp, reason: str) -> None:
+    """Records a gap and stops the archiver, unless the policy has left that archive already."""
+    kept = await policy_cursors(parts).find(policy)
+    if kept is None or not archive or kept.value.archive != archive:
+        return
+    _log.warning("the archive has a gap until the next backup", policy=policy, reason=reason)
+    gap = Gap(policy=policy, since=since, reason=reason)
+    await gaps(parts, kept.value.source.repo).put(f"{policy}/{numbered(since)}", gap)
+    await update_cursor(parts, policy, archive, lambda old: replace(old, archive=0))
+
+
+async def update_cursor(
+    parts: DrContext, policy: str, archive: int, change: Callable[[PolicyCursor], PolicyCursor]
+) -> None:
+    """Updates a policy's cursor, unless the policy no longer uses that archive."""
+    await policy_cursors(parts).update(
+        policy, lambda old: change(old) if old and old.archive == archive else old or PolicyCursor()
+    )

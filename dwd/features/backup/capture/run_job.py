@@ -1,0 +1,324 @@
+"""The job backup.run: takes one backup of a policy.
+
+It builds on the policy's last backup. Where that cannot be done, it takes a base under a new hold.
+Invariant: history is trimmed only after the manifest that holds it is in the repository.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
+from itertools import starmap
+
+import structlog
+
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, VersionRefused
+from dwd.base.ids import JobId, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.replication import Consistency
+from dwd.base.units import first_few, format_bytes
+from dwd.features.backup.capture.blocked import is_blocked, start_prune
+from dwd.features.backup.capture.flush import force_flush
+from dwd.features.backup.capture.holds import Hold, history_lost, hold_name
+from dwd.features.backup.capture.pace import Pace
+from dwd.features.backup.capture.policies import require_policy
+from dwd.features.backup.capture.policy_cursors import (
+    RUN_KIND,
+    Loss,
+    PolicyCursor,
+    control_digest,
+    end_archive,
+    is_current,
+    is_outdated,
+    is_recovered_since_base,
+    live_runs,
+    loss_among,
+    policy_cursors,
+    shards_of,
+    source_of,
+)
+from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import Policy, Run, runs, written
+from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.withdrawal import settle
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.archive import archive_ends, reach
+from dwd.features.backup.repository.chain import read_link
+from dwd.features.backup.repository.core import values
+from dwd.features.backup.repository.core.rows import decode_row
+from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.repository.writer import Writer, open_writer
+from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.records import numbered
+from dwd.runtime.concurrency import for_each_concurrent
+
+_log = structlog.get_logger("dwd.dr")
+
+SPEAK_SECONDS = 5.0
+BASES_MAX = 3
+"""A run gives up when it has lost its history in so many bases."""
+
+
+class RunKind:
+    """Takes the arguments `policy`, `full` = "true" for a base in any case, and `automatic` as `Manifest` has it."""
+
+    name = RUN_KIND
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts, self._tracks = parts, policy_cursors(parts)
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
+        flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
+        if arguments.keys() - {"full", "automatic"} != {"policy"} or flags - {"true", "false"}:
+            raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and perhaps full=true")
+        policy = await require_policy(self._parts, arguments["policy"])
+        what = f"{policy.scope.bucket}/{policy.scope.prefix}" if policy.scope.bucket else "the whole cluster"
+        return JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
+
+    async def run(self, job: RunningJob) -> None:
+        """Gives signs of life meanwhile: one large object may take hours, though each call has a deadline."""
+        done = asyncio.Event()
+
+        async def work() -> None:
+            try:
+                await self._run(job)
+            except DwError as error:
+                if is_blocked(error):
+                    await self._give_way(job, error)
+                raise
+            done.set()
+
+        async def speak() -> None:
+            while not done.is_set():
+                await job.wait(0)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(SPEAK_SECONDS):
+                        await done.wait()
+
+        await for_each_concurrent((work, speak), lambda act: act(), at_once=2)
+
+    async def _run(self, job: RunningJob) -> None:
+        parts, name = self._parts, job.arguments["policy"]
+        policy = await require_policy(parts, name)
+        if (first := min(live_runs(parts, name), default=job.id)) < job.id:
+            raise Busy("backup.running", f"job {job_name(first)} backs this policy up", hint="let it end")
+        track = await self._tracks.update(name, lambda old: old or PolicyCursor(), fence=job.fence)
+        if track.last is not None and track.last.job == job.id:
+            return None
+        await repo_lock.enter(parts, policy.repo, job)
+        repository = await open_named(parts, policy.repo)
+        await settle(parts, policy.repo, repository)
+        writer = await open_writer(repository, parts.cluster)
+        await repository.keep_reserve()
+        cursor = from_json(Cursor, job.cursor) if job.cursor else None
+        if cursor is None or not is_current(parts, policy, cursor.source):
+            cursor = await self._follow(job, policy, track, writer.repository) or await self._base(job, policy, None)
+        while True:
+            await job.report(cursor=to_json(cursor), flush=True)
+            try:
+                return await self._take(job, policy, writer, cursor)
+            except (Conflict, Corrupt) as error:
+                inherited = cursor.previous and error.code.startswith("repository.")
+                if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
+                    raise
+                _log.warning("a backup takes a new base", policy=name, reason=error.message)
+                if cursor.archive and (previous := await _last_manifest(writer.repository, track)):
+                    covered, _ = await reach(writer.repository, previous)
+                    await end_archive(parts, name, cursor.archive, covered, error.message)
+            cursor = await self._base(job, policy, cursor)
+
+    async def _give_way(self, job: RunningJob, error: DwError) -> None:
+        """Raises the alarm. On a full target it also lets a prune in, and asks for one once."""
+        parts, name = self._parts, job.arguments["policy"]
+        repo = (await require_policy(parts, name)).repo
+        track = await self._tracks.update(
+            name, lambda old: replace(old or PolicyCursor(), blocked=error.message), fence=job.fence
+        )
+        if not is_full(error):
+            return
+        await job.report(blocker=error.message, flush=True)  # whoever goes on has the cursor whose files are spared
+        cursor = from_json(Cursor, job.cursor) if job.cursor else None
+        await repo_lock.leave(parts, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ())
+        if track.pruned_for != job.id:
+            await start_prune(parts, repo)
+            await self._tracks.update(
+                name, lambda old: replace(old or PolicyCursor(), pruned_for=job.id), fence=job.fence
+            )
+
+    async def verify(self, job: RunningJob) -> None:
+        """Reads the manifest back. Fails if it lacks other bytes than the backup before it did."""
+        kept = await self._tracks.find(job.arguments["policy"])
+        if kept is None or (run := kept.value.last) is None:
+            raise Conflict("backup.policy_removed", "the policy was removed meanwhile", hint="see `dwctl backup list`")
+        found = await _last_manifest(await open_named(self._parts, kept.value.source.repo), kept.value)
+        if found is None:
+            raise Corrupt("backup.not_kept", "the target has not kept the manifest", hint="use `dwctl backup verify`")
+        caveat = self._of_strong_buckets(found.scope.bucket)
+        if found.unsaved:
+            loss = kept.value.loss
+            names = f", such as {loss.names}" if loss else ""
+            message = f"backup {found.id} holds all but the bytes of {found.unsaved:,} unreadable versions{names}"
+            if loss is None or loss.found_by == job.id:
+                raise Corrupt("backup.incomplete", message, hint="repair or delete them, and run it again")
+            job.conclude(f"As before, {message}.{caveat}")
+            return
+        held, added = format_bytes(found.object_bytes), format_bytes(run.added_bytes)
+        job.conclude(f"Backup {found.id} holds {found.versions} versions of {held}; {added} were written.{caveat}")
+
+    def _of_strong_buckets(self, bucket: str) -> str:
+        """A majority of regions acknowledges a strong write, and this region need not be among them."""
+        view = self._parts.meta.view
+        if view.federation() is None:
+            return ""
+        names = [bucket] if bucket else [row.name for page in view.bucket_pages() for row in page]
+        strong: list[str] = []
+        for name in names:
+            with suppress(VersionRefused):  # the settings of a later release must not fail a backup
+                if view.replication(name).consistency is Consistency.STRONG:
+                    strong.append(name)
+        return (
+            f" Strong writes to {first_few(strong)} that had not reached this region are not in it." if strong else ""
+        )
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves its hold to `HoldSweeper`, and its files to the next run or prune."""
+
+    async def _follow(
+        self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository
+    ) -> Cursor | None:
+        """Returns the beginning of a run that builds on the last, if there is one to build on."""
+        if job.arguments.get("full") == "true" or track.loss:
+            return None
+        if not is_current(self._parts, policy, track.source) or is_outdated(self._parts, track.source):
+            return None
+        if (previous := await _last_manifest(repository, track)) is None:
+            return None
+        if track.archive and not policy.continuous:
+            name = job.arguments["policy"]
+            track = await self._tracks.update(
+                name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence
+            )
+        return Cursor(
+            source=track.source,
+            hold=track.hold,
+            since=previous.cut,
+            started_unix_ms=self._parts.clock.unix_ms(),
+            previous=previous.path,
+            archive=track.archive,
+            tree=previous.tree,
+        )
+
+    async def _base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
+        """Sets a new hold, and returns the beginning of a scan."""
+        parts, scope, source = self._parts, policy.scope, source_of(self._parts, policy)
+        kept = await self._tracks.find(job.arguments["policy"])
+        if kept and job.arguments.get("full") != "true" and is_recovered_since_base(parts, kept.value):
+            source = replace(source, recoveries=0)  # only a base that an operator asks for ends the alarm
+        hold = Hold(parts, hold_name(job.arguments["policy"], job.id), shards_of(parts, scope), job.fence)
+        await hold.send(ReleaseHold(hold=hold.name))
+        await hold.send(SetHold(hold=hold.name, bucket=scope.bucket, prefix=scope.prefix, bytes_max=policy.hold_bytes))
+        return Cursor(
+            source=source,
+            hold=hold.name,
+            since=await hold.cut(),
+            started_unix_ms=failed.started_unix_ms if failed else parts.clock.unix_ms(),
+            bases=failed.bases + 1 if failed else 1,
+        )
+
+    async def _take(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
+        parts, name = self._parts, job.arguments["policy"]
+        pace = Pace(parts, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
+        builder = TreeBuilder(parts, job, writer, pace, cursor)
+        cursor, control = await builder.gather()
+        if (kept := await self._tracks.find(name)) and not kept.value.blocked:  # repacking needs room first
+            cursor = await builder.repack()
+        if not is_current(parts, policy, cursor.source):
+            raise history_lost("the map of shards changed")
+        if not cursor.archive:
+            await self._leave_archive(job, policy, cursor)
+        manifest = await writer.commit(
+            cursor.tree,
+            policy=name,
+            scope=policy.scope,
+            hold=cursor.archive or cursor.cut,
+            cut=cursor.cut,
+            positions=dict.fromkeys(builder.streams, cursor.cut),
+            control=control,
+            newest=max(await written(parts, policy.repo), default=0),
+            automatic=job.arguments.get("automatic") == "true",
+            archived=archive_ends(await repo_lock.archive_stamps(parts, policy.repo), name),
+        )
+        run = Run(
+            backup=manifest.number,
+            digest=bytes.fromhex((await read_link(writer.repository, manifest.path))[1]),
+            policy=name,
+            cut=cursor.cut,
+            job=job.id,
+            started_unix_ms=cursor.started_unix_ms,
+            ended_unix_ms=parts.clock.unix_ms(),
+            added_bytes=cursor.added_bytes,
+        )
+        await runs(parts, policy.repo).put(numbered(run.backup), run, fence=job.fence)
+        loss, kept = await _loss_in(writer.repository, manifest, job.id), await self._tracks.find(name)
+        if kept is not None and kept.value.loss == loss:
+            loss = kept.value.loss
+        if cursor.archive:
+            await self._tracks.update(
+                name,
+                lambda old: replace(old, last=run, loss=loss or old.loss, blocked="") if old else PolicyCursor(),
+                fence=job.fence,
+            )
+        else:
+            await builder.hold.send(TrimHistory(hold=cursor.hold, through=cursor.cut))
+            archive = manifest.hold if policy.continuous else 0
+            track = PolicyCursor(
+                source=cursor.source,
+                hold=cursor.hold,
+                hold_bytes=policy.hold_bytes,
+                last=run,
+                archive=archive,
+                loss=loss,
+                control=control_digest(control),
+                control_changed_unix_ms=kept.value.control_changed_unix_ms if kept else 0,
+            )
+            await self._tracks.put(name, track, fence=job.fence)
+        _log.info("a backup was taken", policy=name, backup=manifest.id, versions=manifest.versions)
+
+    async def _leave_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
+        """Lets the old archive reach the cut, and stops it before a manifest names another.
+
+        Readers follow the newest manifest. If the job ends right after writing that, nobody would find later shipments.
+        """
+        name = job.arguments["policy"]
+        kept = await self._tracks.find(name)
+        if kept is None or not (track := kept.value).archive:
+            return
+        if policy.continuous and is_current(self._parts, policy, track.source):
+            reached = await force_flush(self._parts, name, track, cursor.cut)
+            if reached < cursor.cut:
+                await end_archive(self._parts, name, track.archive, reached, "the archiver was behind a new base")
+        await self._tracks.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
+
+
+async def _loss_in(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:
+    if not manifest.unsaved:
+        return None
+    page = next(one for one in (await repository.tree(manifest.tree)).pages if one.unsaved)
+    loss = await asyncio.to_thread(loss_among, starmap(decode_row, await repository.rows(page.path)))
+    return loss and replace(loss, versions=manifest.unsaved, found_by=job)
+
+
+async def _last_manifest(repository: Repository, track: PolicyCursor) -> values.Manifest | None:
+    """Returns the policy's last manifest, if the repository has it as it was written."""
+    if track.last is None:
+        return None
+    try:
+        found, digest = await read_link(repository, values.numbered("manifests", track.last.backup))
+    except Corrupt:
+        return None
+    return found if isinstance(found, values.Manifest) and digest == track.last.digest.hex() else None

@@ -1,0 +1,99 @@
+"""Watches the control state of one scope, and remembers deleted buckets while their changes need their keys."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import chain
+
+from dwd.base.errors import Corrupt, NotFound, VersionRefused
+from dwd.features.backup.capture.deleted_buckets import deleted_keys
+from dwd.features.backup.capture.holds import history_lost
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.control import save_control, save_records
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.saved_control import SavedControl
+from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
+from dwd.meta.core.control.state import Part
+from dwd.meta.core.shard.changelog.commands import VersionImage
+from dwd.meta.core.shard.replication.rows import Content
+from dwd.objects.at_rest import ObjectKeys, owner_of
+from dwd.regions.replication.payload_codec import bare_content
+
+DELETED_BUCKETS_MAX = 10_000
+_SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Part.REMOTES, Part.QUOTAS})
+
+
+class ScopeWatcher:
+    """`control` is the state at the last `look`, plus every bucket seen since `forget_deleted`.
+
+    One `look` before a cut and one after it therefore find every bucket that has versions at the cut.
+    """
+
+    def __init__(self, parts: DrContext, scope: Scope, *, archiving: bool = False) -> None:
+        self.control = SavedControl()
+        self._parts, self._scope, self._archiving = parts, scope, archiving
+        self._keys = ObjectKeys(parts.ring, self)
+        self._deleted_keys = deleted_keys(parts)
+        self.revision = self._records_revision = -1
+        self._latest = self.control
+        self._rows: dict[str, dict[int, BucketRow]] = {}
+        self._deleted = 0
+
+    async def look(self) -> None:
+        """Reads every change to the control group that was acknowledged before the call."""
+        meta = self._parts.meta
+        await meta.refresh_view(deadline=self._parts.deadline())
+        revision = meta.view.revision(_SAVED)
+        records_revision = meta.view.revision({Part.RECORDS})
+        if revision == self.revision:
+            if records_revision != self._records_revision and not self._scope.bucket:  # most records are not saved
+                records = await save_records(self._parts)
+                self._latest = replace(self._latest, records=records)
+                self.control, self._records_revision = replace(self.control, records=records), records_revision
+            return
+        if self._deleted > DELETED_BUCKETS_MAX:
+            self.forget_deleted()
+        self._latest = latest = await save_control(self._parts, self._scope)
+        for row in filter(None, (meta.view.bucket(one.name) for one in latest.buckets)):
+            self._rows.setdefault(row.name, {})[row.created] = row
+        self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)
+        buckets = {one.name: one for one in (*self.control.buckets, *latest.buckets)}
+        owners = {one.owner for one in buckets.values()} - {one.name for one in latest.users}
+        users = (*latest.users, *(one for one in self.control.users if one.name in owners))
+        self.control = replace(latest, users=users, buckets=tuple(buckets[name] for name in sorted(buckets)))
+        self.revision = revision
+
+    def forget_deleted(self) -> None:
+        """Keeps only the buckets that the last `look` found."""
+        self.control = self._latest
+        if self._deleted:
+            known = ((one, self._rows.get(one.name, {}).get(one.created)) for one in self._latest.buckets)
+            self._rows, self._deleted = {one.name: {one.created: row} for one, row in known if row}, 0
+
+    def named_key(self, name: str) -> NamedKeyRow | None:
+        """Returns a key as enabled, so that its objects are backed up. The control state records its real status."""
+        row = self._parts.meta.view.named_key(name)
+        return row and replace(row, standing=Standing.ENABLED)
+
+    def opened(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
+        """Removes the cluster's encryption from the data key and the inline bytes.
+
+        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so that
+        a run takes a new base. While archiving, that counts as damage: a gap would affect all other buckets.
+        """
+        kept = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
+        for row in chain(kept, self._rows.get(image.bucket, {}).values()):
+            try:
+                owner = owner_of(row.name, image.key)
+                inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
+                return bare_content(self._keys, row, image.key, content), inline
+            except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
+                continue
+        # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.
+        if (
+            self._archiving
+            or not image.stamp
+            or any(one.name == image.bucket and one.created <= image.stamp for one in self._latest.buckets)
+        ):
+            return None
+        raise history_lost(f"no key opens {image.bucket}/{image.key}: its bucket was deleted")

@@ -1,0 +1,202 @@
+"""Reports how well each policy protects its scope. It queries the control group and the shards, never a target."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from weakref import WeakSet
+
+from dwd.base.errors import Conflict, DwError
+from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.json_form import to_json
+from dwd.base.units import format_duration
+from dwd.features.backup.capture.policies import schedule_name
+from dwd.features.backup.capture.policy_cursors import (
+    RUN_KIND,
+    PolicyCursor,
+    control_digest,
+    hold_of,
+    is_current,
+    is_recovered_since_base,
+    policy_cursors,
+    runs_of,
+)
+from dwd.features.backup.capture.scope_watcher import ScopeWatcher
+from dwd.features.backup.catalogue.entries import POLICY_KIND, Policy, policies
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.schedules import Schedule, schedules
+from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.runtime.observability.metrics import Audience, gauge
+from dwd.runtime.worker import Progress
+
+CONTINUOUS_RPO_SECONDS = 60
+"""The objective of a continuous policy that names none."""
+OVERDUE_MS = 3_600_000
+UNSCHEDULED_MS_MAX = 7 * 86_400_000
+JOBS_LOOKED_AT = 100
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Status:
+    """`rpo_seconds` is the age of the oldest change that the repository lacks: 0 if there is none, None before the
+    first backup. `job` is the newest run, however it went.
+    """
+
+    name: str
+    policy: Policy
+    track: PolicyCursor
+    schedule: Schedule | None
+    job: JobRow | None
+    rpo_seconds: float | None = None
+    recoverable_unix_ms: int = 0
+    held_bytes: int = 0
+    alarms: tuple[str, ...] = ()
+    blocked: str = ""
+    """Why the target kept the last run from going on."""
+
+
+async def status_of(parts: DrContext, name: str, policy: Policy) -> Status:
+    """Raises what asking control raises. A shard that does not answer is an alarm."""
+    track, schedule = await policy_cursors(parts).find(name), await schedules(parts).find(schedule_name(name))
+    jobs = await parts.jobs().page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=parts.deadline())
+    status = Status(
+        name=name,
+        policy=policy,
+        track=track.value if track and is_current(parts, policy, track.value.source) else PolicyCursor(),
+        schedule=schedule.value if schedule else None,
+        job=next(iter(runs_of(jobs.jobs, name)), None),
+        blocked=track.value.blocked if track else "",
+    )
+    status = await _measured(parts, status)
+    own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_alarms(status, parts.clock.unix_ms())))
+    return replace(status, alarms=tuple(own))
+
+
+async def _measured(parts: DrContext, status: Status) -> Status:
+    track, now = status.track, parts.clock.unix_ms()
+    if track.last is None:
+        return status
+    try:
+        hold, rows = await hold_of(parts, track)
+    except DwError as error:
+        hold, rows, status = None, {}, replace(status, alarms=(f"its shards cannot be asked: {error.message}",))
+    if is_recovered_since_base(parts, track):
+        alarm = (
+            "a lost quorum was recovered, so its backups may differ from the cluster;"
+            f" restore what is missing, then run `dwctl backup run {status.name} --full`"
+        )
+        status = replace(status, alarms=(*status.alarms, alarm))
+    lacking = until = stamp_ms(max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut)))
+    if hold and hold.is_whole(rows):
+        waiting = (stamp_ms(row.oldest) for row in rows.values() if row.newest > track.last.cut)
+        lacking = max(until, min(waiting, default=now))
+    if track.control_changed_unix_ms > until:
+        lacking = min(lacking, track.control_changed_unix_ms)
+    if track.loss:
+        lacking = min(lacking, stamp_ms(track.loss.since))
+    held = sum(row.bytes_held for row in rows.values())
+    return replace(status, rpo_seconds=max(0, now - lacking) / 1000, recoverable_unix_ms=until, held_bytes=held)
+
+
+def _alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
+    policy, track, schedule, job = status.policy, status.track, status.schedule, status.job
+    if job is not None and job.state is JobState.FAILED:
+        yield f"its last run failed; see `dwctl job show {job_name(job.job)}`"
+    if status.blocked:
+        yield f"its target takes no backup: {status.blocked}"
+    if track.last is None:
+        yield f"it has no backup yet; take one with `dwctl backup run {status.name}`"
+        return
+    if schedule and schedule.timetable.next_after(stamp_ms(track.last.cut)) + OVERDUE_MS < now_unix_ms:
+        yield "a backup is overdue" + (f": {schedule.trouble}" if schedule.trouble else "")
+    if track.loss:
+        yield f"unreadable objects were not saved, such as {track.loss.names}; mend or delete them, and run it again"
+    if policy.continuous and not schedule and stamp_ms(track.last.cut) + UNSCHEDULED_MS_MAX < now_unix_ms:
+        yield "its archive cannot be pruned without newer backups, and restores get slow; give it a --schedule"
+    if policy.continuous and track.trouble:
+        yield f"the archiver cannot ship: {track.trouble}"
+    if policy.continuous and not track.archive:
+        yield "nothing is archived until the next backup, which starts by itself"
+    objective = policy.rpo_seconds or (CONTINUOUS_RPO_SECONDS if policy.continuous else 0)
+    if 0 < objective < (lag := status.rpo_seconds or 0):
+        yield f"a change has waited for {format_duration(lag)}; the objective is {format_duration(objective)}"
+
+
+class BackupWatch:
+    """A worker on the control group's leader. It updates the gauges, and timestamps unsaved control changes."""
+
+    name = "backup.watch"
+    idle_seconds = 10.0
+
+    def __init__(self, parts: DrContext) -> None:
+        self.found: list[Status] = []
+        self._parts = parts
+        self._digests: dict[Scope, tuple[ScopeWatcher, bytes]] = {}
+        _watches.add(self)
+
+    async def work(self) -> Progress:
+        parts, found = self._parts, []
+        try:
+            if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(POLICY_KIND):
+                found = [await status_of(parts, kept.name, kept.value) async for kept in policies(parts).each()]
+        finally:
+            self.found = found
+        compared = [one for one in found if one.track.control]
+        self._digests = {scope: await self._digest_of(scope) for scope in {one.policy.scope for one in compared}}
+        for status in compared:
+            await self._compare_control(status, self._digests[status.policy.scope][1])
+        return Progress.IDLE
+
+    async def _digest_of(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
+        known = self._digests.pop(scope, None)
+        watcher, digest = known or (ScopeWatcher(self._parts, scope), b"")
+        before = watcher.control
+        await watcher.look()
+        watcher.forget_deleted()
+        return watcher, digest if digest and watcher.control == before else control_digest(to_json(watcher.control))
+
+    async def _compare_control(self, status: Status, digest: bytes) -> None:
+        """Control keeps no history, so a change is dated by the look that finds it."""
+        track, differs = status.track, digest != status.track.control
+        if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
+            return
+        if (kept := await policy_cursors(self._parts).find(status.name)) and kept.value == track:
+            dated = replace(track, control_changed_unix_ms=self._parts.clock.unix_ms() if differs else 0)
+            with suppress(Conflict):  # the next look compares the new track
+                await policy_cursors(self._parts).put(status.name, dated, expected=kept.revision)
+
+
+def _watched() -> list[tuple[Status, dict[str, str]]]:
+    return [(one, {"policy": one.name}) for watch in list(_watches) for one in watch.found]
+
+
+_watches: WeakSet[BackupWatch] = WeakSet()
+RPO = gauge(
+    "dwd.backup.rpo",
+    "Age of the oldest change that a policy's repository lacks",
+    "s",
+    lambda: [(one.rpo_seconds, labels) for one, labels in _watched() if one.rpo_seconds is not None],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
+)
+ALARMS = gauge(
+    "dwd.backup.policy_alarms",
+    "Alarms of a policy, without those of its repository",
+    "{alarm}",
+    lambda: [(len(one.alarms), labels) for one, labels in _watched()],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
+)
+BLOCKED = gauge(
+    "dwd.backup.blocked",
+    "1 if a policy's target is full or not mounted",
+    "1",
+    lambda: [
+        (int(bool(one.blocked) or (one.policy.continuous and one.track.archiver_blocked)), labels)
+        for one, labels in _watched()
+    ],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
+)

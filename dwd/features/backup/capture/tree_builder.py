@@ -1,0 +1,170 @@
+"""Builds the tree of a backup from a scan or the last backup, then applies the changes up to the cut.
+
+The scan is not atomic. Every change made during the scan is in the changelog, which is applied on top of it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict
+from dwd.base.ids import Stamp
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import MIB
+from dwd.features.backup.capture.copier import Copier
+from dwd.features.backup.capture.holds import Hold
+from dwd.features.backup.capture.pace import Pace
+from dwd.features.backup.capture.policy_cursors import Source, shards_of, streams_of
+from dwd.features.backup.capture.scope_watcher import ScopeWatcher
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import VersionName
+from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.repository.archive import SegmentWalk, read_segment
+from dwd.features.backup.repository.chain import read_link
+from dwd.features.backup.repository.core.values import Manifest, ShardPosition
+from dwd.features.backup.repository.repack import repacked
+from dwd.features.backup.repository.writer import Writer
+from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ScanVersions
+from dwd.meta.jobs.kinds import RunningJob
+
+CHECKPOINT_SECONDS = 10.0
+ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 256, 32
+CHANGES_BYTES = 1 * MIB
+NEVER = Stamp(0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cursor:
+    """The progress of a run. `tree` contains all the work that the other fields mark as done."""
+
+    source: Source
+    hold: str
+    since: Stamp
+    """The changes after this stamp have to be applied."""
+    started_unix_ms: int
+    previous: str = ""
+    """The path of the manifest that the run builds on; empty for a base."""
+    archive: int = 0
+    """The archive that continues through this backup, if any."""
+    bases: int = 0
+    tree: str = ""
+    scanned: VersionName | None = None
+    cut: Stamp = NEVER
+    control: str = ""
+    shards_done: int = 0
+    reached: Stamp = NEVER
+    """The changes of the next stream are applied up to here."""
+    rows: int = 0
+    added_bytes: int = 0
+
+
+class TreeBuilder:
+    """One runner's attempt to build the tree, starting from a cursor."""
+
+    def __init__(self, parts: DrContext, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
+        self._parts, self._job, self._writer, self._pace, self._cursor = parts, job, writer, pace, cursor
+        self.hold = Hold(parts, cursor.hold, shards_of(parts, cursor.source.scope), job.fence)
+        self.streams = streams_of(cursor.source, self.hold.shards)
+        self._watcher = ScopeWatcher(parts, cursor.source.scope)
+        self._copier = Copier(parts, self._watcher, writer.blobs, pace)
+        self._draft = writer.draft(cursor.tree)
+        self._added_before = cursor.added_bytes - writer.written_bytes
+        self._due = parts.deadline(CHECKPOINT_SECONDS)
+
+    async def gather(self) -> tuple[Cursor, bytes]:
+        """Returns the finished tree's cursor and the control state at its cut. Raises Conflict HISTORY_LOST."""
+        await self._watcher.look()
+        if not self._cursor.cut:
+            for bucket in () if self._cursor.previous else self._watcher.control.buckets:
+                await self._scan(bucket.name)
+            await self._fix_cut()
+        control = await self._writer.repository.load(self._cursor.control)
+        buckets = {one.name for one in from_json(SavedControl, control).buckets}
+        for stream in list(self.streams)[self._cursor.shards_done :]:
+            await self._catch_up(stream, buckets)
+            self._cursor = replace(self._cursor, shards_done=self._cursor.shards_done + 1, reached=NEVER)
+        await self._checkpoint()
+        return self._cursor, control
+
+    async def repack(self) -> Cursor:
+        """Moves the finished tree's blobs out of mostly unused packs, and returns the cursor."""
+        self._draft = self._writer.draft(await repacked(self._writer, self._cursor.tree, self._pace.spend))
+        await self._checkpoint()
+        return self._cursor
+
+    async def _scan(self, bucket: str) -> None:
+        first = VersionName(bucket=bucket, key="", version=0)
+        for shard in self._parts.meta.holders(bucket):
+            more = True
+            while more and (after := max(self._cursor.scanned or first, first)).bucket == bucket:
+                query = ScanVersions(
+                    bucket=bucket,
+                    prefix=self._cursor.source.scope.prefix,
+                    after_key=after.key,
+                    after_version=after.version,
+                    limit=ROWS_A_GENTLE_PAGE if self._pace.gentle else ROWS_A_PAGE,
+                )
+                page = await self._parts.meta.read_group(shard, query, deadline=self._parts.deadline())
+                found, more = await self._copier.saved(page.images), page.more
+                if found:
+                    await self._draft.add([one.after for one in found if one.after])
+                    await self._advance(replace(self._cursor, scanned=found[-1].name), len(found))
+
+    async def _fix_cut(self) -> None:
+        await self._watcher.look()
+        self._watcher.forget_deleted()
+        cut = await self.hold.cut()
+        await self._watcher.look()
+        control = await self._writer.store("control", to_json(self._watcher.control))
+        self._cursor = replace(self._cursor, cut=cut, control=control)
+
+    async def _catch_up(self, stream: int, buckets: set[str]) -> None:
+        """Reads the changes that the archiver has trimmed from the archive, and the rest from the shards."""
+        await self._replay_archive(stream)
+        while self._reached < self._cursor.cut:
+            try:
+                await self._replay_history(stream, buckets)
+            except Conflict as error:
+                if error.code != HISTORY_LOST or not await self._replay_archive(stream):
+                    raise
+
+    @property
+    def _reached(self) -> Stamp:
+        return max(self._cursor.since, self._cursor.reached)
+
+    async def _replay_history(self, stream: int, buckets: set[str]) -> None:
+        images, reached = await self.hold.changes(self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES)
+        # A bucket that is gone at the cut has lost its key, and all its versions.
+        last = {
+            (one.bucket, one.key, one.version): one if one.bucket in buckets else replace(one, content=None, blocks=())
+            for one in images
+        }
+        await self._draft.apply(await self._copier.saved(list(last.values())))
+        await self._advance(replace(self._cursor, reached=reached), len(images))
+
+    async def _replay_archive(self, stream: int) -> bool:
+        """Replays archived changes, and returns whether the run advanced."""
+        repository, before, cut = self._writer.repository, self._reached, self._cursor.cut
+        previous = (await read_link(repository, self._cursor.previous))[0] if self._cursor.previous else None
+        if isinstance(previous, Manifest):
+            start = ShardPosition(shard=stream, position=before)
+            async for segment in SegmentWalk(repository, previous, start).segments(cut):
+                _, changes = await read_segment(repository, segment)
+                rows = [(stamp, row) for stamp, row in changes if self._reached < stamp <= cut]
+                await self._draft.apply_rows(rows)
+                await self._pace.spend(0)
+                await self._advance(replace(self._cursor, reached=max(self._reached, segment.watermark)), len(rows))
+        return self._reached > before
+
+    async def _advance(self, cursor: Cursor, rows: int) -> None:
+        self._cursor = replace(cursor, rows=cursor.rows + rows)
+        await self._job.report(done=self._cursor.rows)
+        if self._parts.clock.monotonic() >= self._due:
+            await self._checkpoint()
+
+    async def _checkpoint(self) -> None:
+        """Saves progress, less often for changes than for a scan: changes force page rewrites all over the tree."""
+        tree = await self._draft.save()
+        self._cursor = replace(self._cursor, tree=tree, added_bytes=self._added_before + self._writer.written_bytes)
+        await self._job.report(cursor=to_json(self._cursor), flush=True)
+        self._due = self._parts.deadline(CHECKPOINT_SECONDS * (30 if self._cursor.cut else 1))

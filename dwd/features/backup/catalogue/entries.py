@@ -1,0 +1,151 @@
+"""Defines the backup records, and where the control group stores each kind.
+
+The repository itself says what can be restored. These records say what the cluster wrote, which reveals a loss.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import JobId, Stamp
+from dwd.base.units import GIB
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.retention import Retention
+from dwd.features.backup.core.saved import Scope
+from dwd.meta.records import Records
+
+REPO_KIND = "backup.repo"
+POLICY_KIND = "backup.policy"
+PRUNE_KIND = "backup.prune"
+_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Repo:
+    """A repository that the cluster knows. The secret of the record opens it."""
+
+    location: str
+    read_only: bool = False
+    added_unix_ms: int = 0
+    added_by: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """Says what is backed up, where to, and for how long. Its schedule is the one named "backup/POLICY"."""
+
+    repo: str
+    scope: Scope = field(default_factory=Scope)
+    continuous: bool = False
+    retention: Retention = field(default_factory=Retention)
+    urgent: bool = False
+    """Its runs do not give way to clients."""
+    bytes_per_second: int = 0
+    hold_bytes: int = 8 * GIB
+    """Each shard keeps so much for changes that are not saved yet."""
+    rpo_seconds: int = 0
+    """A change that stays unsaved for longer is an alarm."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run:
+    """A backup whose manifest was written. `backup` and `digest` are the manifest's number and hash."""
+
+    backup: int
+    digest: bytes
+    policy: str
+    cut: Stamp
+    job: JobId | None = None
+    started_unix_ms: int = 0
+    ended_unix_ms: int = 0
+    added_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Gap:
+    """A time to which a continuous policy cannot restore. It ends with the policy's next backup."""
+
+    policy: str
+    since: Stamp
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TargetLock:
+    """Says that the target has confirmed the legal hold on all files of a backup."""
+
+    files: int
+
+
+class Depth(StrEnum):
+    CATALOGUE = "catalogue"
+    CONTENT = "content"
+    RESTORE = "restore"
+
+
+class Outcome(StrEnum):
+    SUCCESSFUL = "SUCCESSFUL"
+    FAILED = "FAILED"
+    TIMED_OUT = "TIMED_OUT"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifyResult:
+    """The result of the last verification at one depth. Each of `findings` names one problem."""
+
+    outcome: Outcome
+    job: JobId
+    started_unix_ms: int
+    ended_unix_ms: int
+    summary: str
+    findings: tuple[str, ...] = ()
+
+
+def repos(parts: DrContext) -> Records[Repo]:
+    """Returns the repositories, by name."""
+    return parts.records(REPO_KIND, Repo)
+
+
+def policies(parts: DrContext) -> Records[Policy]:
+    """Returns the policies, by name."""
+    return parts.records(POLICY_KIND, Policy)
+
+
+def runs(parts: DrContext, repo: str) -> Records[Run]:
+    """Returns the runs into a repository, named `numbered(run.backup)`. A prune trims them."""
+    return parts.records(f"backup.run/{repo}", Run)
+
+
+async def written(parts: DrContext, repo: str) -> dict[int, str]:
+    """Returns the digests of the manifests that this cluster wrote and has not pruned, by their numbers."""
+    return {kept.value.backup: kept.value.digest.hex() async for kept in runs(parts, repo).each()}
+
+
+def gaps(parts: DrContext, repo: str) -> Records[Gap]:
+    """Returns the gaps of a repository, named "POLICY/" and `numbered(gap.since)`. A prune trims them."""
+    return parts.records(f"backup.gap/{repo}", Gap)
+
+
+def verify_results(parts: DrContext, repo: str) -> Records[VerifyResult]:
+    """Returns the last verdicts on a repository, by depth, and that of its last prune."""
+    return parts.records(f"backup.verdict/{repo}", VerifyResult)
+
+
+def target_locks(parts: DrContext, repo: str) -> Records[TargetLock]:
+    """Returns the legal holds that this cluster has passed on, by the numbers of their backups."""
+    return parts.records(f"backup.locked/{repo}", TargetLock)
+
+
+def prune_schedule(repo: str) -> str:
+    """Returns the name of the schedule that prunes a repository."""
+    return f"prune/{repo}"
+
+
+def check_name(name: str, what: str) -> None:
+    """Raises InvalidArgument unless a repository or a policy may have this name."""
+    if _NAME.fullmatch(name) is None:
+        hint = "use up to 48 small letters, digits, - and _"
+        raise InvalidArgument("backup.name", f"a {what} cannot be named {name[:64]!r}", hint=hint)

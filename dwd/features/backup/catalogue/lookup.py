@@ -1,0 +1,67 @@
+"""Looks up the cluster's repositories by name, and opens them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, StorageFailed
+from dwd.features.backup.catalogue.entries import Repo, policies, repos
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.repository import Repository, open_repository, read_config
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.features.backup.repository.targets.port import Target
+from dwd.features.backup.repository.targets.s3 import S3Target
+from dwd.meta.records import Kept
+
+_LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]{1,255})(?P<prefix>/.{0,700})?")
+
+
+async def require_repo(parts: DrContext, name: str, *, writable: bool = False) -> Kept[Repo]:
+    """Returns the record of a repository. Raises NotFound, and Conflict backup.read_only."""
+    kept = await repos(parts).find(name)
+    if kept is None:
+        hint = "`dwctl backup repo list` shows them"
+        raise NotFound("backup.no_such_repo", f"there is no repository {name[:64]!r}", hint=hint)
+    if writable and kept.value.read_only:
+        hint = "attach it again with --take-over"
+        raise Conflict("backup.read_only", f"repository {name} is attached read-only", hint=hint)
+    return kept
+
+
+async def open_named(parts: DrContext, name: str, *, writable: bool = False) -> Repository:
+    """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
+    kept = await require_repo(parts, name, writable=writable)
+    target = await target_at(parts, kept.value.location)
+    repository = await open_repository(target, repos(parts).secret(kept), scratch=parts.scratch)
+    if writable:
+        await repository.check_owner(parts.cluster)
+    return repository
+
+
+async def target_at(parts: DrContext, location: str) -> Target:
+    """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
+    found = _LOCATION.fullmatch(location)
+    if found is None or not location.isprintable():
+        hint = "write an absolute directory, or REMOTE:bucket/prefix with a remote of `dwctl remote list`"
+        raise InvalidArgument("repository.bad_location", "this is no location of a repository", hint=hint)
+    if found["remote"]:
+        return S3Target(await parts.remotes.bucket(found["remote"], found["bucket"]), found["prefix"] or "")
+    return DirectoryTarget(Path(location))
+
+
+async def lacks_directory(parts: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
+    """Returns whether a job needs a repository in a directory that this node has not mounted. Raises DwError."""
+    if not kind.startswith("backup."):
+        return False
+    name = arguments.get("repo", "")
+    if not name and "policy" in arguments and (policy := await policies(parts).find(arguments["policy"])):
+        name = policy.value.repo
+    if not name or not (location := (await require_repo(parts, name)).value.location).startswith("/"):
+        return False
+    try:
+        await read_config(DirectoryTarget(Path(location)))
+    except (NotFound, StorageFailed):
+        return True
+    return False

@@ -1,0 +1,58 @@
+"""Writes the files by which a prune withdraws backups, windows and packs.
+
+A prune on a full target deletes before it writes them, and leaves them as a debt at the gate.
+Invariant: whoever writes to a repository calls `settle` first, so nothing builds on a file that may yet be deleted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from dwd.base.errors import Conflict, Corrupt, PermissionDenied, VersionRefused
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.repo_lock import Withdrawal
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.chain import give_up, read_link, retire
+from dwd.features.backup.repository.core.values import numbered
+from dwd.features.backup.repository.repository import Repository
+
+
+async def withdraw(repository: Repository, what: Withdrawal, tick: Callable[[], Awaitable[None]] | None = None) -> None:
+    """Writes `ended/N`, the stubs and the marks. It can be repeated. `tick` may raise to end it."""
+    for number in what.end:
+        if tick:
+            await tick()
+        await repository.store(numbered("ended", number), b"pruned")
+    for number in what.remove:
+        if tick:
+            await tick()
+        await _replace_by_stub(repository, number)
+    for pack in what.packs:
+        if await repository.target.exists(pack):
+            await repository.condemn(pack)
+
+
+async def settle(parts: DrContext, repo: str, repository: Repository) -> None:
+    """Writes what an interrupted prune still owes. The caller has a claim. Raises what the target raises."""
+    kept = await repo_lock.repo_locks(parts).find(repo)
+    if kept is not None and (owed := kept.value.owed) is not None:
+        await repository.check_owner(parts.cluster)
+        await withdraw(repository, owed)
+        with suppress(Conflict):  # another writer has just made the next generation
+            await repository.rename_from_now(parts.cluster)
+        await repo_lock.clear_withdrawal(parts, repo, kept.value.generation)
+
+
+async def _replace_by_stub(repository: Repository, number: int) -> None:
+    stub = numbered("stubs", number)
+    if not await repository.target.exists(stub):
+        try:
+            await read_link(repository, numbered("manifests", number))
+        except (Corrupt, VersionRefused):
+            await give_up(repository, number)
+    try:
+        await retire(repository, number)
+    except PermissionDenied:  # the target may keep the manifest: the stub is what counts
+        if not await repository.target.exists(stub):
+            raise

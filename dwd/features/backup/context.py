@@ -1,0 +1,58 @@
+"""Holds the dependencies of backups, drills and runbooks on one node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.ids import ClusterId, NodeId
+from dwd.features.runbooks.core.admin_port import AdminSocket
+from dwd.meta.client import MetaClient
+from dwd.meta.jobs.store import JobStore
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.net.keys.keyring import Keyring
+from dwd.objects.context import Context
+from dwd.objects.transfer.remotes import Remotes
+
+V = TypeVar("V")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrContext:
+    """The node's services that backups, drills and runbooks share."""
+
+    cluster: ClusterId
+    node: NodeId
+    objects: Context
+    ring: Keyring
+    remotes: Remotes
+    scratch: Path
+    """A local directory for temporary data. Whoever needs it creates it."""
+    own_directories: tuple[Path, ...] = ()
+    """The directories that are lost with this node. No repository may lie there."""
+    portable: frozenset[str]
+    """The names of the settings that mean the same in another cluster."""
+    local: frozenset[str] = frozenset()
+    """The names of the other settings."""
+    jobs: Callable[[], JobStore]
+    """Returns the job store, which is built only after all job kinds are."""
+    admin: AdminSocket = field(default_factory=AdminSocket)
+
+    @property
+    def meta(self) -> MetaClient:
+        return self.objects.meta
+
+    @property
+    def clock(self) -> Clock:
+        return self.objects.clock
+
+    def deadline(self, seconds: float = CALL_SECONDS) -> float:
+        """Returns a deadline in monotonic time."""
+        return self.clock.monotonic() + seconds
+
+    def records(self, kind: str, shape: type[V]) -> Records[V]:
+        """Returns the records of a kind, such as "backup.policy"."""
+        return Records(kind, shape, meta=self.meta, ring=self.ring, clock=self.clock)

@@ -1,0 +1,188 @@
+"""Reads what a backup holds of control."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.settings.frameworks import ENABLED
+from dwd.base.settings.keys import Level, split_key
+from dwd.base.work import collect
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.control_kinds import RECORDS, SAVED_RECORDS, LeftOut, Saved
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.saved_control import (
+    SavedAccessKey,
+    SavedBucket,
+    SavedControl,
+    SavedRecord,
+    SavedRecords,
+    SavedRemote,
+    SavedUser,
+)
+from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
+from dwd.meta.core.control.quota_commands import Holder
+from dwd.meta.core.control.records.commands import ListRecords, RecordRow
+from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.meta.core.control.rows import BucketRow, Standing, UserRow
+from dwd.meta.view import ControlView
+from dwd.net.keys import access_keys, remote_keys
+from dwd.net.pki.rewrap import RECORD_PURPOSE
+from dwd.runtime.turns import in_turns
+
+BUCKETS_A_TURN = 64
+RECORDS_A_TURN = 200
+FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
+_MIRROR = "bucket.mirror"
+
+
+async def save_control(parts: DrContext, scope: Scope) -> SavedControl:
+    """Returns control with every change that was acknowledged before the call. Raises what asking control raises.
+
+    The scope of one bucket holds that bucket, its owner's name and the names of the named keys. It holds no secret,
+    because the owner's access keys open other buckets too.
+    """
+    meta, view = parts.meta, parts.meta.view
+    await meta.refresh_view(deadline=parts.deadline())
+    named = await meta.read(ListNamedKeys(), deadline=parts.deadline())
+    named_keys = tuple((row.name, row.standing) for row in named.keys)
+    portable, local = _settings(parts)
+    if scope.bucket:
+        bucket = view.bucket(scope.bucket)
+        if bucket is None:
+            return SavedControl(named_keys=named_keys)
+        owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
+        return SavedControl(
+            users=(owner,), named_keys=named_keys, buckets=(_bucket(view, bucket, portable[bucket.name]),)
+        )
+    buckets = (_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
+    remotes = await meta.read(ListRemotes(), deadline=parts.deadline())
+    return SavedControl(
+        named_keys=named_keys,
+        buckets=tuple(await in_turns(collect(buckets, BUCKETS_A_TURN))),
+        tokens=tuple([token async for token in _tokens(parts)]),
+        users=tuple([user async for user in _users(parts)]),
+        settings=tuple(portable[""]),
+        deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
+        local_settings=tuple(local),
+        records=await save_records(parts),
+        remotes=tuple(_remote(parts, row) for row in remotes.remotes),
+    )
+
+
+async def save_records(parts: DrContext) -> SavedRecords:
+    """Returns the records that backups hold, by this node's copy of control."""
+    records, left_out = list[SavedRecord](), list(_left_out(parts.meta.view))
+    for kind, fate in SAVED_RECORDS.items():
+        async for row in record_rows(parts, kind):
+            try:
+                records.append(opened_record(parts, row, fate))
+            except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
+                left_out.append(f"the damaged record {row.path}")
+    return SavedRecords(records=tuple(records), left_out=tuple(left_out))
+
+
+async def record_rows(parts: DrContext, kind: str) -> AsyncIterator[RecordRow]:
+    """Yields the records of a kind from this node's copy of control."""
+    after, more = "", parts.meta.view.has_records(kind)
+    while more:
+        query = ListRecords(prefix=f"{kind}/", after=after, limit=RECORDS_A_TURN)
+        page = await parts.meta.read_nearby(CONTROL_GROUP, query, deadline=parts.deadline())
+        more = page.more
+        for row in page.records:
+            after = row.path
+            yield row
+
+
+def opened_record(parts: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
+    """Returns a record with its secret, and without its progress. Raises Corrupt, VersionRefused, ValueError."""
+    body = row.body
+    if fate and fate.progress:
+        kept = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}
+        body = json.dumps(kept).encode()
+    secret = row.sealed and parts.ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
+    return SavedRecord(path=row.path, body=body, secret=secret)
+
+
+def _left_out(view: ControlView) -> Iterator[str]:
+    if len(view.operators().operators) > 1:
+        yield "operators"
+    if view.federation():
+        yield "charter"
+    if any(job.kind == _MIRROR for job in view.live_jobs()):
+        yield "jobs"
+    for kind, fate in RECORDS.items():
+        if isinstance(fate, LeftOut) and fate.to_do and view.has_records(kind):
+            yield kind
+
+
+def _settings(parts: DrContext) -> tuple[dict[str, list[tuple[str, str]]], list[tuple[str, str]]]:
+    """Returns the portable values by bucket, the cluster's under "", and the keys and values of all others."""
+    portable, local = defaultdict[str, list[tuple[str, str]]](list), []
+    for row in parts.meta.view.topology().settings:
+        name, scope = split_key(row.name)
+        if (name in parts.portable or name in FRAMEWORKS) and scope.level in {Level.CLUSTER, Level.BUCKET}:
+            portable[scope.bucket].append((name, row.value))
+        elif name in parts.portable or name in parts.local:
+            local.append((row.name, row.value))
+    return portable, local
+
+
+def _bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
+    return SavedBucket(
+        name=row.name,
+        owner=row.owner,
+        created=row.created,
+        policy=row.policy,
+        at_rest=row.at_rest,
+        quota=view.quota(Holder.BUCKET, row.name),
+        documents=tuple(sorted(view.documents(row.name).items())),
+        settings=tuple(settings),
+    )
+
+
+async def _users(parts: DrContext) -> AsyncIterator[SavedUser]:
+    after, more = "", True
+    while more:
+        page = await parts.meta.read(ListUsers(after=after), deadline=parts.deadline())
+        more = page.more
+        for row in page.users:
+            after = row.name
+            yield await _user(parts, row)
+
+
+async def _user(parts: DrContext, row: UserRow) -> SavedUser:
+    ring = parts.ring.for_purpose(access_keys.PURPOSE)
+    found = await parts.meta.read(ListAccessKeys(user=row.name), deadline=parts.deadline())
+    keys = tuple(
+        SavedAccessKey(
+            access_key=key.access_key,
+            secret=ring.open(key.sealed_secret, context=access_keys.context_of(key.access_key)),
+            standing=key.standing,
+        )
+        for key in found.keys
+    )
+    quota = parts.meta.view.quota(Holder.USER, row.name)
+    return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys)
+
+
+async def _tokens(parts: DrContext) -> AsyncIterator[ApiTokenRow]:
+    after, more = "", True
+    while more:
+        page = await parts.meta.read(ListApiTokens(after=after), deadline=parts.deadline())
+        more = page.more
+        for row in page.tokens:
+            after = row.token
+            if row.standing is Standing.ENABLED:
+                yield row
+
+
+def _remote(parts: DrContext, row: RemoteRow) -> SavedRemote:
+    ring = parts.ring.for_purpose(remote_keys.PURPOSE)
+    keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.context_of(row.name))
+    return SavedRemote(row=replace(row, sealed_keys=b""), keys=keys)

@@ -1,0 +1,82 @@
+"""What a backup holds: versions of objects and their changes.
+
+These values name no device, shard or key of the cluster. So any cluster can take them back, whatever its shape.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.base.ids import Stamp
+from dwd.meta.core.shard.replication.rows import Content
+
+UNSAVED_NAMES_MAX = 3
+"""A message names so many versions whose bytes were not saved. The log names all."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """The whole cluster, one bucket, or the keys of a bucket that begin with a prefix."""
+
+    bucket: str = ""
+    prefix: str = ""
+
+    def covers(self, bucket: str, key: str) -> bool:
+        return self.bucket in {"", bucket} and key.startswith(self.prefix)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class VersionName:
+    """Names a version. `version` is NULL_VERSION, a stamp, or the name of a conflict record (`dwd.base.versions`)."""
+
+    bucket: str
+    key: str
+    version: int
+
+    def __str__(self) -> str:
+        return f"{self.bucket}/{self.key[:100]!r}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedBlock:
+    """A block as it was stored: compressed and sealed. The fields mean what they do in `StoredBlock` and `PlacedBlock`.
+
+    `blob` names its bytes in the repository. It follows from the block's id and the extent, so that a run knows what
+    the repository has without reading the block.
+    """
+
+    blob: bytes
+    length: int
+    crc32c: int
+    plain: int = 0
+    packing: int = 0
+    within: int = 0
+    salt: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedVersion:
+    """A version or a delete marker. The cluster's wrapping is taken off `inline` and off the data key in `content`, as
+    for another region (`dwd.regions.replication.payload_codec`). `versioned` says that its key had a history of
+    versions.
+    """
+
+    name: VersionName
+    content: Content
+    versioned: bool = False
+    inline: bytes | None = field(default=None, repr=False)
+    blocks: tuple[SavedBlock, ...] = ()
+
+    @property
+    def unsaved(self) -> bool:
+        """Whether only its row was saved, because the cluster could not read its bytes."""
+        return self.content.size > 0 and self.inline is None and not self.blocks
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedChange:
+    """What a committed command left of a version. `after` is None where it removed the version."""
+
+    stamp: Stamp
+    name: VersionName
+    after: SavedVersion | None

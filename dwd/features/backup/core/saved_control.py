@@ -1,0 +1,93 @@
+"""What a backup holds of control: who may do what, the buckets with their settings, and records.
+
+`dwd.features.backup.core.control_kinds` says what is saved, and why the rest is not.
+
+Secrets stand here in the clear, because the repository seals the whole value. Keys of buckets and named keys are left
+out: saved versions carry their data keys unwrapped, so a cluster that restores them draws keys of its own.
+
+Hazard: backups outlive the daemon that wrote them. These types may only gain fields, and those need defaults.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.base.ids import Stamp
+from dwd.base.policy import Policy
+from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Quota
+from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.meta.core.control.rows import PLAIN, AtRest, Standing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedAccessKey:
+    access_key: str
+    secret: bytes = field(repr=False)
+    standing: Standing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedUser:
+    name: str
+    admin: bool
+    standing: Standing
+    quota: Quota = NO_QUOTA
+    keys: tuple[SavedAccessKey, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedBucket:
+    """`documents` are pairs of a kind and its document, and `settings` of a name and the bucket's own value."""
+
+    name: str
+    owner: str
+    created: Stamp
+    policy: Policy
+    at_rest: AtRest = PLAIN
+    quota: Quota = NO_QUOTA
+    documents: tuple[tuple[str, bytes], ...] = field(default=(), repr=False)
+    settings: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRemote:
+    """`keys` is what the row had sealed."""
+
+    row: RemoteRow
+    keys: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRecord:
+    """`secret` is what the record had sealed."""
+
+    path: str
+    body: bytes
+    secret: bytes = field(default=b"", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedRecords:
+    """`left_out` names what the cluster had and operators have to make again: tables, kinds, and damaged records."""
+
+    records: tuple[SavedRecord, ...] = ()
+    left_out: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SavedControl:
+    """Everything stands in a fixed order, so that `to_json` gives the same bytes while nothing changes."""
+
+    users: tuple[SavedUser, ...] = ()
+    named_keys: tuple[tuple[str, Standing], ...] = ()
+    buckets: tuple[SavedBucket, ...] = ()
+    settings: tuple[tuple[str, str], ...] = ()
+    remotes: tuple[SavedRemote, ...] = ()
+    tokens: tuple[ApiTokenRow, ...] = ()
+    deleted_buckets: tuple[tuple[str, tuple[tuple[str, str], ...]], ...] = ()
+    """The names of deleted buckets, each with the settings that hold for the next bucket of that name."""
+    local_settings: tuple[tuple[str, str], ...] = ()
+    """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
+    records: SavedRecords | None = None
+    """A backup of one bucket has none, and neither has one that was written before dwd 1.2."""

@@ -1,0 +1,117 @@
+"""Writes the objects of a backup as plain files, without a cluster. It blocks, so no daemon may use it.
+
+An object becomes BUCKET/KEY. Where its key is no safe path, or that path is taken, it becomes `_keys/DIGEST`, and
+`_keys/DIGEST.key` holds its name.
+
+Invariant: the directory begins empty and gets no symbolic link, so a path without ".." cannot lead out of it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import tempfile
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
+from dwd.base.versions import is_displaced
+from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
+from dwd.features.backup.repository.reader import Reader, named_key_states
+from dwd.features.backup.repository.view import View
+from dwd.meta.core.control.rows import Standing
+from dwd.net.keys.data_keys import Scheme, decode_key_envelope, stream_cipher
+from dwd.objects.core.packing import SEALED, PackedBlock
+from dwd.runtime.files import Buffer
+from dwd.runtime.private_files import PRIVATE_DIRECTORY
+from dwd.runtime.system_errors import translated
+
+ODD_KEYS = "_keys"
+DEPTH_MAX = 100
+
+
+async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersion]:
+    """Yields what a listing showed: the newest version of each key, unless that is a delete marker."""
+    newest = None
+    async for version in view.versions(scope):
+        if newest is not None and (newest.name.bucket, newest.name.key) != (version.name.bucket, version.name.key):
+            if not newest.content.marker:
+                yield newest
+            newest = None
+        later = newest is None or version.content.modified >= newest.content.modified
+        if later and not is_displaced(version.name.version):
+            newest = version
+    if newest is not None and not newest.content.marker:
+        yield newest
+
+
+async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
+    """Yields the bytes that the client wrote. Raises Corrupt, and PermissionDenied for a customer's key."""
+    if version.unsaved:
+        raise Corrupt("backup.incomplete", "the cluster could not read its bytes", hint="try another backup")
+    sealing = decode_key_envelope(version.content.sealing)
+    if sealing.scheme is Scheme.CUSTOMER:
+        raise PermissionDenied("backup.customer_key", "only its customer's key opens it", hint="restore it instead")
+
+    def opened(data: bytes, packing: int, plain: int, within: int = 0, salt: bytes = b"") -> Buffer:
+        if not packing:
+            return data
+        cipher = stream_cipher(sealing.box, salt) if packing & SEALED else None
+        packed = PackedBlock(packing=packing, length=len(data), plain_length=plain, position=within, cipher=cipher)
+        return packed.unpack(data, 0, plain, None)
+
+    if version.inline is not None:
+        yield opened(version.inline, sealing.inline_packing, version.content.size)
+    for block in version.blocks:
+        yield opened(await view.block(block), block.packing, block.plain or block.length, block.within, block.salt)
+
+
+async def disabled_keys(reader: Reader, view: View) -> set[str]:
+    """Returns the named keys that were last saved as disabled. Raises as `named_key_states`."""
+    states = await named_key_states(reader, view.manifest)
+    return {name for name, state in states.items() if state is not Standing.ENABLED}
+
+
+def named_key_of(version: SavedVersion) -> str:
+    """Returns the name of the key that encrypts a version, or nothing. Raises Corrupt, VersionRefused."""
+    return decode_key_envelope(version.content.sealing).name
+
+
+def prepare(directory: Path) -> None:
+    """Makes the directory. Raises AlreadyExists unless it is empty, and StorageFailed."""
+    try:
+        directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+        if any(directory.iterdir()):
+            raise AlreadyExists("backup.not_empty", f"{directory} is not empty", hint="choose a new directory")
+    except OSError as error:
+        raise translated(error, f"making {directory}") from error
+
+
+async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
+    """Writes one object, whole or not at all, and returns its file. Raises as `plain_bytes`, and StorageFailed."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="_", dir=directory) as drafts:
+            draft = Path(drafts) / "object"
+            with draft.open("wb") as stream:
+                async for chunk in plain_bytes(view, version):
+                    stream.write(chunk)
+                if stream.tell() != version.content.size:
+                    raise Corrupt("backup.wrong_size", "its blocks do not add up to its size")
+            return _placed(draft, directory, version.name)
+    except OSError as error:
+        raise translated(error, f"writing in {directory}") from error
+
+
+def _placed(draft: Path, directory: Path, name: VersionName) -> Path:
+    whole = f"{name.bucket}/{name.key}"
+    steps = whole.split("/")
+    if whole.isprintable() and len(steps) <= DEPTH_MAX and not whole.startswith("_") and not {"", ".", ".."} & {*steps}:
+        with suppress(OSError):
+            file = directory / whole
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.touch(exist_ok=False)
+            return draft.replace(file)
+    file = directory / ODD_KEYS / hashlib.sha256(whole.encode()).hexdigest()
+    file.parent.mkdir(exist_ok=True)
+    file.with_suffix(".key").write_bytes(whole.encode())
+    return draft.replace(file)

@@ -1,0 +1,83 @@
+"""Legal holds on backups. They lie in the repository, so they also bind a cluster that takes it over.
+
+holds/NUMBER   sealed: the reason, as text
+"""
+
+from __future__ import annotations
+
+import secrets
+from contextlib import suppress
+
+from dwd.base.errors import Corrupt, NotFound, PermissionDenied
+from dwd.base.ids import JobId
+from dwd.base.remarks import kept_remark
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import target_locks
+from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.withdrawal import settle
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.core.values import Manifest, number_in, numbered
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository
+
+LOCK_KIND = "backup.lock"
+
+
+async def legal_hold(repository: Repository, manifest: Manifest) -> str:
+    """Returns why a backup is held, or nothing. It asks for the file itself, because a listing may be incomplete."""
+    path = numbered("holds", manifest.number)
+    try:
+        return (await repository.load(path)).decode() if await repository.target.exists(path) else ""
+    except Corrupt:
+        return "the reason cannot be read"
+
+
+async def set_legal_hold(parts: DrContext, repo: str, backup: str, reason: str | None) -> JobId | None:
+    """Holds a backup, or releases it where `reason` is None. A backup that is held keeps its first reason.
+
+    Returns the job that tells the target, if that has object lock.
+    Raises NotFound, InvalidArgument, and Busy during a prune.
+    """
+    if reason is not None:
+        reason = kept_remark(reason, "backup.reason", required=True)
+    repository = await open_named(parts, repo, writable=True)
+    async with repo_lock.repo_lease(parts, repo, f"hold {secrets.token_hex(8)}"):
+        if reason is None:  # its manifest may be lost
+            numbers = [one for one in await numbers_in(repository, "holds/") if backup == f"b{one}"]
+            if not numbers:
+                raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
+            await repository.target.delete(numbered("holds", number := numbers[0]))
+        else:
+            await settle(parts, repo, repository)
+            number = (await Reader(repository).manifest(backup)).number
+            await repository.store(numbered("holds", number), reason.encode())
+    return await _start(parts, repo, number, held=reason is not None) if await has_object_lock(repository) else None
+
+
+async def catch_up_locks(parts: DrContext, repo: str, repository: Repository) -> None:
+    """Starts the jobs for holds and releases that the target has not confirmed in full."""
+    held, locked = await numbers_in(repository, "holds/"), await numbers_in(repository, "locks/")
+    confirmed = {int(kept.name) async for kept in target_locks(parts, repo).each()}
+    for number in sorted((held | locked) - (held & locked & confirmed)):
+        if number in locked or await has_object_lock(repository):
+            await _start(parts, repo, number, held=number in held)
+
+
+async def has_object_lock(repository: Repository) -> bool:
+    """Returns whether the target can hold files. A key that may not even ask counts as one that cannot."""
+    with suppress(PermissionDenied):
+        return bool(repository.config.lock_days) or await repository.target.can_retain()
+    return False
+
+
+async def numbers_in(repository: Repository, folder: str) -> set[int]:
+    """Returns the numbers of the backups that have a file in this folder."""
+    return {number_in(file.path) async for file in repository.target.files(folder)} - {0}
+
+
+async def _start(parts: DrContext, repo: str, number: int, *, held: bool) -> JobId:
+    arguments = {"repo": repo, "backup": f"b{number}", "after": "hold" if held else "release"}
+    job, _ = await parts.jobs().start(
+        LOCK_KIND, arguments, agreed="", force=False, asked_by="legal hold", deadline=parts.deadline()
+    )
+    return job

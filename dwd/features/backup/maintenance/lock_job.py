@@ -1,0 +1,124 @@
+"""The job backup.lock: makes the target's object lock agree with the legal hold on one backup.
+
+locks/NUMBER   sealed: the path of the configuration that is held with the backup
+
+Invariants:
+* that file exists while the target may hold any file for the backup, and no prune removes the backup meanwhile;
+* the jobs of one repository work one after the other, because backups share files.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound
+from dwd.base.ids import job_name
+from dwd.base.units import counted
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import TargetLock, target_locks
+from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, numbers_in
+from dwd.features.backup.maintenance.repo_scan import BATCH, in_rounds
+from dwd.features.backup.repository.core.values import numbered
+from dwd.features.backup.repository.inventory import files_of
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository
+from dwd.meta.core.control.job_rows import JobArgument
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+
+class LockKind:
+    """Takes `repo`, `backup` = "b17", and `after` = "hold" or "release". It follows the hold as it is when it runs."""
+
+    name = LOCK_KIND
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
+        backup = arguments.get("backup", "")
+        named = backup[:1] == "b" and backup[1:].isascii() and backup[1:].isdigit() and len(backup) <= 11
+        if (
+            arguments.keys() != {"repo", "backup", "after"}
+            or not named
+            or arguments["after"] not in {"hold", "release"}
+        ):
+            raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, backup=b17 and after=hold|release")
+        await require_repo(self._parts, arguments["repo"], writable=True)
+        return JobPlan(steps=("lock",), lines=(f"Pass the legal hold of {backup} on to the target.",), unit="files")
+
+    async def run(self, job: RunningJob) -> None:
+        parts, name, number = self._parts, job.arguments["repo"], int(job.arguments["backup"][1:])
+        for row in parts.meta.view.live_jobs():
+            if row.kind == self.name and row.job < job.id and JobArgument(name="repo", value=name) in row.arguments:
+                raise Busy("backup.locking", f"job {job_name(row.job)} changes locks there", hint="let it end")
+        await repo_lock.enter(parts, name, job)
+        repository, done = await open_named(parts, name, writable=True), None
+        while (held := await repository.target.exists(numbered("holds", number))) != done:
+            await target_locks(parts, name).remove(str(number), fence=job.fence)
+            if not held:
+                await _release(job, repository, number)
+            elif await has_object_lock(repository):
+                await target_locks(parts, name).put(str(number), await _hold(job, repository, number), fence=job.fence)
+            done = held
+
+    async def verify(self, job: RunningJob) -> None:
+        """Says the result. The target has confirmed each file already."""
+        number = int(job.arguments["backup"][1:])
+        kept = await target_locks(self._parts, job.arguments["repo"]).find(str(number))
+        job.conclude(f"The target holds {counted(kept.value.files, 'file') if kept else 'no files'} for b{number}.")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves the rest to the next verification or prune."""
+
+
+async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
+    await repository.store(numbered("locks", number), repository.config.path.encode())
+    files = await _files(repository, number)
+    if lacking := await _set(job, repository, files, held=True):
+        raise lacking
+    return TargetLock(files=len(files))
+
+
+async def _release(job: RunningJob, repository: Repository, number: int) -> None:
+    target, mark = repository.target, numbered("locks", number)
+    if await target.exists(mark) and await has_object_lock(repository):
+        try:
+            files = await _files(repository, number)
+        except (Corrupt, NotFound) as error:
+            await target.delete(mark)
+            error.hint = "nobody knows its files now; lift their legal holds with the server's tools"
+            raise
+        for other in await numbers_in(repository, "locks/") - {number}:
+            files -= await _files(repository, other)
+        await _set(job, repository, files, held=False)
+    await target.delete(mark)
+
+
+async def _files(repository: Repository, number: int) -> set[str]:
+    """Returns all that a restore of the backup reads."""
+    config = (await repository.load(numbered("locks", number))).decode()
+    return {config, *await files_of(repository, await Reader(repository).manifest(f"b{number}"))}
+
+
+async def _set(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
+    """Goes on behind the job's cursor. Returns the error of a file that is missing, once the others are done."""
+    lacking, sign = None, b"+" if held else b"-"
+    if not job.cursor.startswith(sign):  # a successor must not skip the files that this pass changes
+        await job.report(cursor=sign, flush=True)
+    after = job.cursor[1:].decode()
+    left = sorted(path for path in files if path > after)
+
+    async def one(path: str) -> None:
+        nonlocal lacking
+        try:
+            await repository.target.hold(path, held=held)
+        except Corrupt as error:
+            lacking = error
+
+    for at in range(0, len(left), BATCH):
+        await in_rounds(batch := left[at : at + BATCH], one, job.report)
+        cursor = None if lacking else sign + batch[-1].encode()
+        await job.report(done=len(files) - len(left) + at + len(batch), total=len(files), cursor=cursor)
+    return lacking

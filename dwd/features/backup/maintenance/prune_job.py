@@ -1,0 +1,311 @@
+"""The job backup.prune: removes the backups that no rule keeps, and then the files that nothing needs.
+
+It keeps no cursor. Each attempt looks at the repository anew, and removes no backup that the plan did not name.
+
+Invariants:
+* a backup or a window is withdrawn by writing one file, before anything that it needs is deleted;
+* a file is deleted only after no writer can ever name it again. Packs are condemned for that, and files that are named
+  by their content get other names. Control then confirms that the gate was closed all the while. So a deletion is
+  harmless however late it comes, even from a runner that lost its lease;
+* on a full target, the reserve makes room for withdrawing. Control records all this in place of the files that still
+  find none. Then the prune deletes, manifests and segments first, and writes them after.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.ids import stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import format_bytes
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import (
+    PRUNE_KIND,
+    Depth,
+    Outcome,
+    VerifyResult,
+    gaps,
+    runs,
+    verify_results,
+    written,
+)
+from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.repo_lock import Withdrawal
+from dwd.features.backup.catalogue.withdrawal import withdraw
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.legal_holds import catch_up_locks
+from dwd.features.backup.maintenance.prune_plan import PrunePlan, choose
+from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, in_rounds
+from dwd.features.backup.maintenance.status import PRUNE
+from dwd.features.backup.repository.chain import Chain, read_chain, retire_without_room
+from dwd.features.backup.repository.core.segments import Segment, archived_at
+from dwd.features.backup.repository.core.values import number_in, numbered
+from dwd.features.backup.repository.end_markers import sweep_markers
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import CONDEMNED, Repository
+from dwd.features.backup.repository.targets.port import is_full
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+_log = structlog.get_logger("dwd.dr")
+
+WAIT_SECONDS = 1.0
+_SWEPT = re.compile(r"(trees|pages|control|packs|partial)/[0-9a-f]{32,64}")
+_BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
+
+
+class PruneKind:
+    """Takes the arguments `repo`, and `forget` = "b3,b4" for backups that go whatever the retention says."""
+
+    name = PRUNE_KIND
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        if arguments.keys() - {"forget"} != {"repo"} or not _BACKUPS.fullmatch(arguments.get("forget", "")):
+            raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME, and perhaps forget=b3,b4")
+        parts, name = self._parts, arguments["repo"]
+        repository = await open_named(parts, name, writable=True)
+        chain = await read_chain(repository, stubs=False, newest=max(await written(parts, name), default=0))
+        pruning, lines = await choose(parts, name, repository, chain, _forgotten(arguments))
+        return JobPlan(
+            steps=("prune",),
+            lines=tuple(lines),
+            warnings=("it goes on despite damage, and may remove the last sound copy of something",) if force else (),
+            estimates=await self._unread(name, chain) if pruning.remove else (),
+            details=to_json(replace(pruning, despite_damage=force)),
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        parts, name = self._parts, job.arguments["repo"]
+        started = parts.clock.unix_ms()
+        await repo_lock.reopen(parts, name, job)
+        repository = await open_named(parts, name, writable=True)
+        scan = RepoScan(repository, job.report)
+        await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
+        await scan.list_archive()
+        await self._close(job)
+        try:
+            pruning = await self._mark(job, repository, scan)
+            await scan.take_stock()
+            await scan.note_condemned()
+            claims = await repo_lock.claims(parts, name)
+            pending = {one for one in claims.pending if scan.would_need(one.path)}
+            unfinished = (*claims.waiting.values(), *(one.files for one in pending))
+            await scan.mark_unfinished([path for files in unfinished for path in files])
+            _require_sound(scan, pruning)
+            await _require_held_readable(repository)
+            await self._withdraw(job, repository, scan, pruning)
+            await repo_lock.forget_pending(parts, name, job, set(claims.pending) - pending)
+        except DwError as error:
+            await repo_lock.reopen(parts, name, job)
+            if not error.retryable:
+                await self._record(job, started, Outcome.FAILED, error.message)
+            raise
+        if not await repo_lock.reopen(parts, name, job):
+            raise Busy("backup.repo_in_use", f"others used repository {name} meanwhile", hint="try again")
+        said = await _sweep(job, repository, scan)
+        await sweep_markers(repository)
+        await repository.keep_reserve()
+        _log.info("a repository was pruned", repo=name, backups=list(pruning.remove), files=said)
+        await self._record(job, started, Outcome.SUCCESSFUL, said)
+        await catch_up_locks(parts, name, repository)
+        job.conclude(said)
+
+    async def verify(self, job: RunningJob) -> None:
+        """Checks that all that is left is whole, and drops the records of what is gone."""
+        parts, name = self._parts, job.arguments["repo"]
+        await repo_lock.enter(parts, name, job)
+        repository = await open_named(parts, name)
+        scan = RepoScan(repository, job.report)
+        chain = await scan.take(await written(parts, name), await repo_lock.archive_stamps(parts, name))
+        _require_sound(scan, from_json(PrunePlan, job.plan.details))
+        async for run in runs(parts, name).each():
+            if run.value.backup < chain.newest and await repository.target.exists(numbered("stubs", run.value.backup)):
+                await runs(parts, name).remove(run.name, fence=job.fence)
+        oldest = {one.policy: one.cut for one in reversed(chain.manifests)}
+        async for gap in gaps(parts, name).each():
+            if gap.value.since < oldest.get(gap.value.policy, 0):
+                await gaps(parts, name).remove(gap.name, fence=job.fence)
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves what it has withdrawn to the next prune. Its claim ends with it."""
+
+    async def _unread(self, name: str, chain: Chain) -> tuple[str, ...]:
+        """Says so if damage inside the packs that stay would not be known."""
+        kept = await verify_results(self._parts, name).find(Depth.CONTENT)
+        read_unix_ms = kept.value.started_unix_ms if kept and kept.value.outcome is Outcome.SUCCESSFUL else 0
+        if all(stamp_ms(one.cut) <= read_unix_ms for one in chain.manifests):
+            return ()
+        return (f"not all that stays was read back yet; `dwctl backup verify {name} --depth content` does that",)
+
+    async def _record(self, job: RunningJob, started_unix_ms: int, outcome: Outcome, summary: str) -> None:
+        now = self._parts.clock.unix_ms()
+        verdict = VerifyResult(
+            outcome=outcome, job=job.id, started_unix_ms=started_unix_ms, ended_unix_ms=now, summary=summary
+        )
+        await verify_results(self._parts, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
+
+    async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
+        """Marks what stays. A legal hold or a longer retention that came after the plan counts."""
+        parts, name = self._parts, job.arguments["repo"]
+        chain = await scan.chain(await written(parts, name))
+        now, _ = await choose(parts, name, repository, chain, _forgotten(job.arguments))
+        pruning, claims = now.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(parts, name)
+        if owed := claims.owed:
+            remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
+            pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
+        staying = [one for one in chain.manifests if one.number not in pruning.remove]
+        await scan.mark(staying, await repo_lock.archive_stamps(parts, name), pruning.end)
+        return pruning
+
+    async def _close(self, job: RunningJob) -> None:
+        while True:
+            try:
+                return await repo_lock.close(self._parts, job.arguments["repo"], job)
+            except Busy as error:
+                await job.report(blocker=error.message)
+            await job.wait(WAIT_SECONDS)
+
+    async def _withdraw(self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan) -> None:
+        """Deletes first if not even the reserve makes room for the files that withdraw."""
+        parts, name = self._parts, job.arguments["repo"]
+        await repository.check_owner(parts.cluster)
+        what = Withdrawal(remove=pruning.remove, end=pruning.end)
+        if (owed := (await repo_lock.claims(parts, name)).owed) is None:
+            try:
+                return await self._write(job, repository, scan, what)
+            except NoSpace as error:
+                if not is_full(error):
+                    raise
+        await repository.release_reserve()
+        if not await _try_to_withdraw(job, repository, what):
+            await repo_lock.defer_withdrawal(parts, name, job, replace(what, packs=owed.packs if owed else ()))
+            await _withdraw_by_deleting(job, repository, scan, what)
+        await _delete(job, repository, owed.packs if owed else ())
+        async for files in batches(scan.spare()):
+            if swept := [file.path for file in files if _is_swept(file.path)]:
+                await repo_lock.defer_withdrawal(parts, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
+                await _delete(job, repository, swept)
+        try:
+            await self._write(job, repository, scan, what, deleted=True)
+        except NoSpace as error:
+            if not is_full(error):
+                raise
+            message = f"the target is still full, and no other file may go: {error.message}"
+            raise DwError("backup.target_full", message, hint="enlarge it, or keep fewer backups") from error
+        return await repo_lock.defer_withdrawal(parts, name, job, None)
+
+    async def _write(
+        self, job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal, *, deleted: bool = False
+    ) -> None:
+        """Withdraws, condemns and renames. `deleted` says that most of the spare files are gone, and need no mark."""
+
+        async def condemn(pack: str) -> None:
+            if not deleted or await repository.target.exists(pack):
+                await repository.condemn(pack)
+
+        await withdraw(repository, what, lambda: job.report(flush=True))
+        doomed = deleted
+        async for files in batches(scan.spare()):
+            swept = [file.path for file in files if _is_swept(file.path)]
+            doomed |= bool(swept)
+            await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
+        if doomed:
+            await repository.rename_from_now(self._parts.cluster)
+
+
+async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:
+    with suppress(NoSpace):
+        await withdraw(repository, what, lambda: job.report(flush=True))
+        return True
+    return False
+
+
+async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
+    """Deletes the manifests and segments that go, so that nothing is listed any more whose files go next."""
+    for number in what.remove:
+        await job.report(flush=True)
+        if not await repository.target.exists(numbered("stubs", number)):
+            try:
+                await retire_without_room(repository, number)
+            except PermissionDenied as error:  # the backup stays listed, so its files must stay too
+                message = f"the target is full, and refuses deletions: {error.message}"
+                raise DwError("backup.target_full", message, hint="enlarge it, or allow deletions") from error
+    if not await _try_to_withdraw(job, repository, what):
+        async for files in batches(scan.spare()):
+            await _delete(job, repository, [one.path for one in files if isinstance(archived_at(one.path), Segment)])
+        await _try_to_withdraw(job, repository, what)
+
+
+async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str]) -> None:
+    async def delete(path: str) -> None:
+        with suppress(PermissionDenied):
+            await repository.target.delete(path)
+
+    await in_rounds(paths, delete, job.report)
+
+
+async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
+    """Deletes the spare files, and returns what people are told. Files that are not the repository's stay."""
+    target, deleted, freed, locked = repository.target, 0, 0, 0
+    await job.report(total=(await scan.total(needed=False))[1])
+
+    async def delete(file: ScannedFile) -> None:
+        nonlocal deleted, freed, locked
+        path = file.path
+        retired = path.startswith("manifests/") and await target.exists(numbered("stubs", number_in(path)))
+        if retired or _is_swept(path):
+            try:
+                await target.delete(path)
+            except PermissionDenied:
+                locked += 1
+            else:
+                deleted, freed = deleted + 1, freed + file.size
+
+    async def lift(mark: str) -> None:
+        if not await target.exists(mark.removeprefix(CONDEMNED)):
+            with suppress(PermissionDenied):
+                await target.delete(mark)
+
+    async for files in batches(scan.spare()):
+        await in_rounds(files, delete, lambda: job.report(done=freed))
+    async for marks in batches(target.files(CONDEMNED)):
+        await in_rounds([mark.path for mark in marks], lift, job.report)
+    left = f"; the target keeps {locked} more, which a later prune tries again" if locked else ""
+    return f"{deleted} files of {format_bytes(freed)} were deleted{left}"
+
+
+async def _require_held_readable(repository: Repository) -> None:
+    """Raises Corrupt, even under force, if nobody can tell which files a backup under legal hold needs."""
+    reader = Reader(repository)
+    async for hold in repository.target.files("holds/"):
+        with suppress(NotFound):
+            await reader.tree(await reader.manifest(f"b{number_in(hold.path)}"))
+
+
+def _require_sound(scan: RepoScan, pruning: PrunePlan) -> None:
+    going = {numbered("manifests", number) for number in pruning.remove}
+    findings = [line for path, line in scan.findings.items() if scan.blind or path not in going]
+    if findings and (scan.blind or not pruning.despite_damage):
+        hint = "have the target repaired" + ", give backups up with --forget, or say --force" * (not scan.blind)
+        raise SafetyRefused("backup.prune_damaged", f"what is to be kept is not whole: {findings[0]}", hint=hint)
+
+
+def _is_pack(path: str) -> bool:
+    return path.startswith("packs/")
+
+
+def _is_swept(path: str) -> bool:
+    return bool(_SWEPT.fullmatch(path) or archived_at(path))
+
+
+def _forgotten(arguments: Mapping[str, str]) -> set[int]:
+    return {int(one[1:]) for one in arguments.get("forget", "").split(",") if one}

@@ -1,0 +1,176 @@
+"""Adds repositories to the cluster, and removes them."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument
+from dwd.base.ids import Stamp, job_name
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import (
+    Repo,
+    check_name,
+    gaps,
+    policies,
+    repos,
+    runs,
+    target_locks,
+    verify_results,
+)
+from dwd.features.backup.catalogue.lookup import require_repo, target_at
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
+from dwd.features.backup.repository.archive import reach
+from dwd.features.backup.repository.core.segments import hold_folder
+from dwd.features.backup.repository.core.values import Manifest
+from dwd.features.backup.repository.end_markers import marked_ends
+from dwd.features.backup.repository.identities import Identity, wrap
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository, create_repository, open_repository
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.features.backup.schedules import schedules
+from dwd.meta.core.control.records.commands import ABSENT
+
+REPOS_MAX = 64
+Probe = Callable[[str, str], Awaitable[None]]
+"""Has every other node call `check_directory` with a location and a file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RepoSpec:
+    """Describes a repository to create or, with an `identity`, an existing one to add."""
+
+    name: str
+    location: str
+    by: str
+    recipients: tuple[str, ...] = ()
+    escrows: tuple[str, ...] = ()
+    lock_days: int = 0
+    identity: Identity | None = None
+    take_over: bool = False
+
+
+async def add_repo(parts: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
+    """Makes or attaches a repository. One that is attached already may be attached again, to take it over.
+
+    Raises InvalidArgument, AlreadyExists, Busy, and what opening or creating a repository raises.
+    """
+    check_name(spec.name, "repository")
+    known = {kept.name: kept async for kept in repos(parts).each()}
+    old = known.pop(spec.name, None)
+    taken = AlreadyExists("backup.repo_exists", f"there is a repository {spec.name}", hint="choose another name")
+    if old is not None and not (spec.identity and spec.take_over):
+        raise taken
+    if len(known) >= REPOS_MAX:
+        raise Busy("backup.repos", f"a cluster knows up to {REPOS_MAX} repositories", hint="remove one")
+    repository = await _reached(parts, spec, probe)
+    if old is not None and (old.value.location, repos(parts).secret(old)) != (spec.location, repository.key.secret):
+        raise taken
+    read_only = spec.identity is not None and not spec.take_over
+    for other in known.values():  # a prune under one name would not wait for a run under the other
+        copy = Path(other.value.location) != Path(spec.location) and (read_only or other.value.read_only)
+        if repos(parts).secret(other) == repository.key.secret and not copy:
+            raise AlreadyExists("backup.repo_exists", f"this is repository {other.name}", hint="use it, or remove it")
+    if spec.take_over:
+        await repository.take_over(parts.cluster)
+    repo = Repo(location=spec.location, read_only=read_only, added_unix_ms=parts.clock.unix_ms(), added_by=spec.by)
+    await repos(parts).put(spec.name, repo, expected=old.revision if old else ABSENT, secret=repository.key.secret)
+    for work, cron in DEFAULT_SCHEDULES.items():
+        withheld = work == PRUNE and spec.take_over  # after a disaster, people decide when the old backups may go
+        if not (read_only or withheld) and await schedules(parts).find(schedule_name(spec.name, work)) is None:
+            await schedule_maintenance(parts, spec.name, work, cron, by=spec.by)
+    if spec.take_over:
+        await record_archive_ends(parts, spec.name, repository)
+    return repository
+
+
+async def record_archive_ends(parts: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
+    """Records and returns how far the archives go behind each writer's last backups. Raises Busy during a prune.
+
+    An end marker that lies further counts instead, since this cluster's own markers are about to replace it.
+    """
+    ends, marked = [], await marked_ends(repository)
+    async with repo_lock.repo_lease(parts, name, f"take-over@{parts.node}") as visit:
+        for last in {(one.cluster, one.policy): one for one in await Reader(repository).manifests()}.values():
+            end, _ = await reach(repository, last)
+            if end > last.cut:
+                visit.shipped[hold_folder(last.policy, last.hold)] = end
+                ends.append((last, end))
+            if (marker := marked.get(last.policy)) and marker.hold == last.hold and marker.stamp > end:
+                visit.shipped[hold_folder(last.policy, last.hold)] = marker.stamp
+    return ends
+
+
+async def remove_repo(parts: DrContext, name: str) -> None:
+    """Forgets a repository and its history, and leaves its files. Raises NotFound, Conflict."""
+    await require_repo(parts, name)
+    claims = await repo_lock.claims(parts, name)
+    users = [f"policy {kept.name}" async for kept in policies(parts).each() if kept.value.repo == name]
+    users += [f"job {job_name(job)}" for job in (*claims.jobs, claims.closed_by) if job]
+    if users:
+        raise Conflict("backup.repo_in_use", f"{users[0]} uses repository {name}", hint="remove or end that first")
+    for work in WORKS:
+        await schedules(parts).remove(schedule_name(name, work))
+    for records in (
+        runs(parts, name),
+        gaps(parts, name),
+        verify_results(parts, name),
+        target_locks(parts, name),
+        repo_lock.evicted_ends(parts, name),
+    ):
+        async for kept in records.each():
+            await records.remove(kept.name)
+    await repo_lock.repo_locks(parts).remove(name)
+    await repos(parts).remove(name)
+
+
+async def check_remote_unused(parts: DrContext, remote: str) -> None:
+    """Raises Conflict meta.remote_in_use if a repository lies on the remote."""
+    async for kept in repos(parts).each():
+        if kept.value.location.startswith(f"{remote}:"):
+            hint = f"forget it first: `dwctl backup repo remove {kept.name}`"
+            raise Conflict("meta.remote_in_use", f"repository {kept.name} lies on remote {remote}", hint=hint)
+
+
+async def check_directory(parts: DrContext, location: str, file: str = "") -> None:
+    """Raises InvalidArgument if a directory overlaps one of this node's own, or does not hold the file here."""
+    place, *own = await asyncio.to_thread(lambda: [one.resolve() for one in (Path(location), *parts.own_directories)])
+    for directory in own:
+        if place.is_relative_to(directory) or directory.is_relative_to(place):
+            message = f"{location} overlaps the node's own directory {directory}"
+            raise InvalidArgument("backup.own_directory", message, hint="choose a place that outlives the node")
+    if file and not await DirectoryTarget(place).exists(file):
+        hint = "mount the same share there on every node, or use a remote"
+        raise InvalidArgument("backup.not_shared", f"{location} is not the same directory on all nodes", hint=hint)
+
+
+async def _reached(parts: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
+    if bool(spec.identity) == bool(spec.recipients):
+        raise InvalidArgument("backup.arguments", "name recipients for a new repository, or an identity for an old one")
+    for recipient in (*spec.recipients, *spec.escrows):
+        wrap(recipient, b"")
+    target = await target_at(parts, spec.location)
+    found = await open_repository(target, spec.identity, scratch=parts.scratch) if spec.identity else None
+    if isinstance(target, DirectoryTarget):
+        await check_directory(parts, spec.location)
+        if probe and found and not spec.take_over:
+            await probe(spec.location, found.config.path)
+        elif probe:
+            await probe(spec.location, "")  # nothing may be written into another node's directories either
+            await target.put(token := f"partial/{secrets.token_hex(16)}", [b"probe"])
+            try:
+                await probe(spec.location, token)
+            finally:
+                await target.delete(token)
+    return found or await create_repository(
+        target,
+        cluster=parts.cluster,
+        recipients=spec.recipients,
+        escrow=spec.escrows,
+        lock_days=spec.lock_days,
+        scratch=parts.scratch,
+    )

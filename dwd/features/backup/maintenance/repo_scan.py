@@ -1,0 +1,304 @@
+"""Compares the files that backups need with those on the target. Verify, prune and export start with this scan."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Any, LiteralString, TypeVar
+
+from dwd.base.errors import Corrupt, DwError, VersionRefused
+from dwd.base.ids import Stamp
+from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
+from dwd.features.backup.repository.chain import Chain, read_chain, read_link
+from dwd.features.backup.repository.core.damage import damaged, missing, unlisted
+from dwd.features.backup.repository.core.segments import (
+    ControlEntry,
+    Segment,
+    archived_at,
+    control_before,
+    control_folder,
+    hold_folder,
+    packs_needed,
+    shard_folder,
+)
+from dwd.features.backup.repository.core.values import Manifest, number_in, numbered
+from dwd.features.backup.repository.end_markers import REACHED, marked_ends
+from dwd.features.backup.repository.inventory import archived, check_file, files_of, follows
+from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
+from dwd.features.backup.repository.spool import ScratchDatabase
+from dwd.runtime.concurrency import for_each_concurrent
+
+A = TypeVar("A")
+
+FINDINGS_MAX = 1_000
+BATCH = 500
+Tick = Callable[[], Awaitable[None]]
+"""A callback that long work calls regularly. It may raise to abort the work."""
+_ALWAYS_NEEDED = ("config/", "stubs/", "holds/", "locks/", "ended/")
+_BESIDE_ARCHIVE = (*_ALWAYS_NEEDED, CONDEMNED, "manifests/", "trees/", "pages/", "control/", "packs/", "partial/")
+_SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, size INT) WITHOUT ROWID"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScannedFile:
+    """A file. `users` names the first and the last backup that need it."""
+
+    path: str
+    size: int
+    users: str
+
+    def finding(self, error: DwError) -> str:
+        """Returns a line that says what is wrong with it, and what that affects."""
+        return f"{error.message} (needed by {self.users})"
+
+
+async def unwatched() -> None:
+    """Implements a `Tick` that does nothing."""
+
+
+def incomplete(chain: Chain) -> list[str]:
+    """Returns a finding for each policy whose newest backup lacks bytes that the cluster could not read."""
+    newest = {one.policy: one for one in chain.manifests}.values()
+    return [f"{one.id} lacks the bytes of {one.unsaved:,} unreadable versions" for one in newest if one.unsaved]
+
+
+async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
+    """Yields the items in lists of at most BATCH."""
+    batch = []
+    async for item in items:
+        batch.append(item)
+        if len(batch) == BATCH:
+            yield batch
+            batch = []
+    if batch:
+        yield batch
+
+
+async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
+    """Acts on a few items at a time, and ticks between the rounds."""
+    for at in range(0, len(items), SEGMENTS_AT_ONCE):
+        await tick()
+        await for_each_concurrent(items[at : at + SEGMENTS_AT_ONCE], act, at_once=SEGMENTS_AT_ONCE)
+
+
+class RepoScan:
+    """One scan, with its table in a scratch file. `findings` has a line for each faulty file, keyed by path.
+
+    Call `mark` before `take_stock`: a file is referenced only once durable, so writers cause no false finding.
+    """
+
+    def __init__(self, repository: Repository, tick: Tick = unwatched) -> None:
+        self.findings: dict[str, str] = {}
+        self.blind = False
+        """The target hides files, or has some of a newer format. Nobody can know then what is needed."""
+        self._repository, self._tick = repository, tick
+        self._named: dict[tuple[str, int], int] = {}
+        self._walked: set[int] = set()
+        self._oldest: list[Manifest] = []
+        self._archive_listed = False
+        self._database = ScratchDatabase(repository.scratch, _SCHEMA)
+
+    async def take(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
+        """Scans the whole repository in its current state."""
+        chain = await self.chain(written)
+        await self.mark(chain.manifests, shipped or {})
+        await self.take_stock()
+        return chain
+
+    async def chain(self, written: Mapping[int, str]) -> Chain:
+        """Reads the manifests. `written` has the digests that the cluster recorded for some numbers."""
+        chain = await read_chain(self._repository, newest=max(written, default=0))
+        for error in chain.damage:
+            self._note(error)
+        for manifest in chain.manifests:
+            if manifest.number in written:
+                await self._tick()
+                with self._noting():
+                    if (await read_link(self._repository, manifest.path))[1] != written[manifest.number]:
+                        raise damaged(manifest.path, "is not the manifest that this cluster wrote")
+        return chain
+
+    async def mark(
+        self, manifests: Sequence[Manifest], shipped: Mapping[str, int], ending: Collection[int] = ()
+    ) -> None:
+        """Notes what backups need, and their archives unless those are `ending`. A second call reads what is new.
+
+        `shipped` has the stamps that the cluster recorded for the folders of some archives.
+        Manifests and end markers have the others.
+        """
+        archives: dict[str, list[Manifest]] = {}
+        promised, marked = dict(shipped), await marked_ends(self._repository)
+        for manifest in sorted(manifests, key=lambda one: one.cut):
+            for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
+                folder = hold_folder(manifest.policy, end.hold)
+                promised[folder] = max(promised.get(folder, 0), end.stamp)
+            await self._mark([manifest], manifest.id)
+            if manifest.number not in ending and not await self._is_ended(manifest):
+                archives.setdefault(hold_folder(manifest.policy, manifest.hold), []).append(manifest)
+        self._oldest = [bases[0] for bases in archives.values()]
+        for folder, bases in archives.items():
+            while len(bases) > 1 and bases[0].number in self._walked:
+                del bases[0]
+            for base, until in zip(bases, [*(one.cut for one in bases[1:]), FOR_EVER], strict=True):
+                await self._walk(base, until, min(until, promised.get(folder, 0)))
+            await self._mark_rest(bases)
+
+    def would_need(self, path: str) -> bool:
+        """Returns whether a segment of that name belongs to an archive of the last `mark`."""
+        entry = archived_at(path)
+        return entry is not None and any(follows(entry, base) for base in self._oldest)
+
+    async def mark_unfinished(self, files: Iterable[str]) -> None:
+        """Marks what unfinished runs and shipments have saved, after `take_stock`. They detect damage themselves."""
+        for path in files:
+            paths = [path]
+            if path.startswith("trees/"):
+                with suppress(Corrupt):
+                    tree = await self._repository.tree(path)
+                    paths += [*tree.packs, *(page.path for page in tree.pages)]
+            elif path.startswith("partial/"):
+                with suppress(Corrupt):
+                    paths += packs_needed(await self._repository.load(path))
+            statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
+            await self._run(statement, ((one, "a run that waits") for one in paths))
+
+    async def list_archive(self) -> None:
+        """Does the slowest part of `take_stock` in advance. Files archived later never count as unused."""
+        await self._list("archive/")
+        self._archive_listed = True
+
+    async def take_stock(self) -> None:
+        """Lists the target, and records each needed file that is missing."""
+        target = self._repository.target
+        for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
+            await self._list(folder)
+        async for one in self._each("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
+            error = unlisted(one.path) if await target.exists(one.path) else missing(one.path)
+            self._note(error, one.finding(error))
+
+    async def note_condemned(self) -> None:
+        """Records the needed files that a content verification found damaged, unless they have been rewritten."""
+        async for one in self.condemned():
+            await self.check(one)
+
+    async def check(self, file: ScannedFile) -> None:
+        """Reads a file, and notes it if it is damaged."""
+        await self._tick()
+        try:
+            await check_file(self._repository, file.path)
+        except (Corrupt, VersionRefused) as error:
+            self._note(error, file.finding(error))
+
+    def needed(self, after: str = "") -> AsyncIterator[ScannedFile]:
+        """Yields the needed files that exist, in order."""
+        return self._each("first NOT NULL AND size NOT NULL", after)
+
+    def condemned(self) -> AsyncIterator[ScannedFile]:
+        """Yields the needed files that writers avoid."""
+        return self._each(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
+
+    def spare(self) -> AsyncIterator[ScannedFile]:
+        """Yields in order the files that nothing needs."""
+        return self._each("first IS NULL")
+
+    async def total(self, *, needed: bool) -> tuple[int, int]:
+        """Returns the number and the bytes of the needed files, or of the others."""
+        rows = await self._run("SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)])
+        return rows[0][0], int(rows[0][1])
+
+    async def _list(self, folder: str) -> None:
+        statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
+        async for files in batches(self._repository.target.files(folder)):
+            rows = []
+            for file in (one for one in files if one.path != RESERVE and not one.path.startswith(REACHED)):
+                user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and number_in(file.path) else None
+                rows.append((file.path.encode(errors="replace").decode(), user, file.size))
+            await self._run(statement, rows)
+
+    async def _is_ended(self, manifest: Manifest) -> bool:
+        """Trusts only an authenticated file, because anyone who can write to the target can create that name."""
+        with self._noting():
+            if await is_ended(self._repository, manifest):
+                _ = await self._repository.load(numbered("ended", manifest.number))
+                return True
+        return False
+
+    async def _walk(self, base: Manifest, until: Stamp, promised: int) -> None:
+        user, whole = f"the archive after {base.id}", True
+        for start in base.positions:
+            trail = SegmentWalk(self._repository, base, start)
+            async for segments in batches(trail.segments(until)):
+                await self._mark(segments, user)
+            whole &= trail.covered >= until
+            if trail.hole is not None or trail.covered < promised:
+                hole = trail.hole or missing(f"{shard_folder(base.policy, base.hold, start.shard)}{promised:016x}-*")
+                self._note(hole, f"{hole.message} (needed by {user})")
+        if whole:
+            self._walked.add(base.number)
+
+    async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
+        """Marks the control entries, and the segments that overlap others or follow a gap."""
+        oldest = bases[0]
+        archive, seen = (oldest.policy, oldest.hold), oldest.cut
+        starts = {shard_folder(*archive, one.shard): one.position for base in bases[::-1] for one in base.positions}
+        control = control_folder(*archive)
+        for folder, start in (*starts.items(), (control, oldest.cut)):  # control is last, because segments name it
+            async for listed in batches(archived(self._repository, folder, after=f"{folder}{start:016x}")):
+                entries = [one for one in listed if follows(one, oldest)]
+                await self._mark(entries, f"the archive of {oldest.policy}")
+                for entry in entries:
+                    if isinstance(entry, ControlEntry):
+                        if entry.previous > seen:
+                            self._note(missing(f"{control}{entry.previous:016x}-*"))
+                        seen = entry.stamp
+        if (named := self._named.get(archive, 0)) > seen:
+            self._note(missing(f"{control}{named:016x}-*"))
+
+    async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
+        repository, asked = self._repository, [(one.path,) for one in needers]
+        known = {path for (path,) in await self._run("SELECT path FROM files WHERE path = ? AND first NOT NULL", asked)}
+        paths: set[str] = set()
+
+        async def read(what: Manifest | Segment | ControlEntry) -> None:
+            try:
+                paths.update(await (self._files_of(what) if isinstance(what, Segment) else files_of(repository, what)))
+            except (Corrupt, VersionRefused) as error:
+                self._note(error, f"{error.message} (needed by {user})")
+                paths.update([what.path, what.tree, what.control] if isinstance(what, Manifest) else [what.path])
+
+        await in_rounds([one for one in needers if one.path not in known], read, self._tick)
+        update = "first = coalesce(first, ?2), last = ?2"
+        statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
+        await self._run(statement, ((path, user) for path in paths))
+
+    async def _files_of(self, segment: Segment) -> list[str]:
+        """Returns the files that a segment needs, and remembers the entry of control that it names."""
+        plain, archive = await self._repository.load(segment.path), (segment.policy, segment.hold)
+        self._named[archive] = max(self._named.get(archive, 0), control_before(plain))
+        return [*packs_needed(plain), segment.path]
+
+    async def _each(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:
+        statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"
+        while rows := await self._run(statement, [(after, BATCH)]):
+            after = rows[-1][0]
+            for path, first, last, size in rows:
+                yield ScannedFile(
+                    path=path, size=size or 0, users=(first or "") if first == last else f"{first} to {last}"
+                )
+
+    async def _run(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
+        await self._tick()
+        return await self._database.run(lambda db: db.executemany(statement, values).fetchall())
+
+    @contextmanager
+    def _noting(self) -> Iterator[None]:
+        try:
+            yield
+        except (Corrupt, VersionRefused) as error:
+            self._note(error)
+
+    def _note(self, error: DwError, line: str = "") -> None:
+        self.blind |= isinstance(error, VersionRefused) or error.code == "repository.unlisted"
+        if len(self.findings) < FINDINGS_MAX:
+            self.findings.setdefault(str(error.fields.get("file", "")), line or error.message)

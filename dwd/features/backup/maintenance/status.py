@@ -1,0 +1,101 @@
+"""Schedules the verification and pruning of a repository, and reports whether they failed or are overdue."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.features.backup.catalogue.entries import (
+    PRUNE_KIND,
+    Depth,
+    Outcome,
+    Repo,
+    VerifyResult,
+    policies,
+    prune_schedule,
+    verify_results,
+)
+from dwd.features.backup.catalogue.lookup import require_repo
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.schedules import Schedule, schedules, set_schedule
+from dwd.meta.records import Kept
+
+PRUNE = "prune"
+WORKS = (*(depth.value for depth in Depth), PRUNE)
+DEFAULT_SCHEDULES = {"catalogue": "30 4 * * *", "content": "30 5 * * 0", PRUNE: "30 3 * * *"}
+CONTENT_MS_MAX = 30 * 86_400_000
+"""Every pack is to be read within this time."""
+UNPRUNED_MS_MAX = 30 * 86_400_000
+"""A retention that no schedule applies is to be applied by hand within this time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaintenanceStatus:
+    """The status of one kind of maintenance on one repository."""
+
+    repo: str
+    work: str
+    schedule: Schedule | None
+    verdict: VerifyResult | None
+    overdue: bool
+
+    @property
+    def failed(self) -> bool:
+        return self.verdict is not None and self.verdict.outcome is not Outcome.SUCCESSFUL
+
+    @property
+    def alarm(self) -> str:
+        """The warning for operators, or an empty string if there is no problem."""
+        what, verb = f"the {self.work} verification of {self.repo}", f"verify {self.repo} --depth {self.work}"
+        if self.work == PRUNE:
+            what, verb = f"the prune of {self.repo}", f"prune {self.repo}"
+        if self.verdict is not None and self.failed:
+            return f"{what} {self.verdict.outcome}: {next(iter(self.verdict.findings), self.verdict.summary)}"
+        return f"{what} is overdue: run `dwctl backup {verb}`" if self.overdue else ""
+
+
+def schedule_name(repo: str, work: str) -> str:
+    """Returns the name of the schedule that starts this work."""
+    return prune_schedule(repo) if work == PRUNE else f"verify/{repo}/{work}"
+
+
+async def schedule_maintenance(
+    parts: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str
+) -> None:
+    """Sets a schedule, or removes it where `cron` is "off". Raises InvalidArgument, and as `require_repo` does."""
+    if work not in WORKS:
+        raise InvalidArgument("backup.work", f"{work[:32]!r} cannot be scheduled", hint=f"say {', '.join(WORKS)}")
+    await require_repo(parts, repo, writable=work == PRUNE)
+    name, timetable = schedule_name(repo, work), Timetable(cron=cron, zone=zone)
+    if cron == "off":
+        await schedules(parts).remove(name)
+        return
+    kind, arguments = {
+        PRUNE: (PRUNE_KIND, {"repo": repo}),
+        Depth.RESTORE: ("drill.run", {"repo": repo, "scenario": "full-restore"}),
+    }.get(work, ("backup.verify", {"repo": repo, "depth": work}))
+    await set_schedule(parts, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)
+
+
+async def maintenance_status(parts: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
+    """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
+    last = {kept.name: kept.value async for kept in verify_results(parts, repo.name).each()}
+    found = []
+    for work in WORKS:
+        kept, verdict, overdue = await schedules(parts).find(schedule_name(repo.name, work)), last.get(work), False
+        if kept is not None:
+            timetable, added = kept.value.timetable, repo.value.added_unix_ms
+            due = timetable.next_after(timetable.next_after(verdict.ended_unix_ms if verdict else added))
+            if work == Depth.CONTENT:
+                due = min(due, (verdict.started_unix_ms if verdict else added) + CONTENT_MS_MAX)
+            overdue = parts.clock.unix_ms() > due
+        elif work == PRUNE:
+            since = verdict.ended_unix_ms if verdict else repo.value.added_unix_ms
+            overdue = parts.clock.unix_ms() > since + UNPRUNED_MS_MAX
+        if overdue and work == PRUNE:
+            rules = [one.value.retention async for one in policies(parts).each() if one.value.repo == repo.name]
+            overdue = not all(rule.keeps_all for rule in rules)
+        schedule = kept.value if kept else None
+        found.append(MaintenanceStatus(repo=repo.name, work=work, schedule=schedule, verdict=verdict, overdue=overdue))
+    return found

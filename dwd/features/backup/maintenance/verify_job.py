@@ -1,0 +1,184 @@
+"""The job backup.verify: checks the catalogue of a repository, and at the depth `content` every byte too.
+
+A damaged file is marked as condemned. The next run then stores its data anew instead of building on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, InvalidArgument, VersionRefused
+from dwd.base.json_form import from_json, to_json
+from dwd.base.quantities import parse_duration
+from dwd.base.units import counted, format_bytes
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, verify_results, written
+from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.legal_holds import catch_up_locks
+from dwd.features.backup.maintenance.repo_scan import RepoScan, incomplete
+from dwd.features.backup.repository.core.damage import MISSING
+from dwd.features.backup.repository.core.values import number_in
+from dwd.features.backup.repository.inventory import check_file
+from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+_log = structlog.get_logger("dwd.dr")
+
+NAMED_MAX = 30
+"""A verdict names so many findings. The log has the others."""
+LINE_CHARACTERS_MAX = 300
+TIMEOUTS = {"catalogue": "12h", "content": "30d"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cursor:
+    """How far the content was read, and what was wrong with it."""
+
+    started_unix_ms: int
+    after: str = ""
+    read_bytes: int = 0
+    damaged: int = 0
+    findings: tuple[str, ...] = ()
+    trouble: str = ""
+
+
+class BackupVerifyKind:
+    """Takes the arguments `repo`, `depth` and `timeout`. The job fails unless its verdict is SUCCESSFUL."""
+
+    name = "backup.verify"
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
+        if arguments.keys() - {"depth", "timeout"} != {"repo"} or _depth(arguments) not in TIMEOUTS:
+            message = f"{self.name} takes repo=NAME, depth=catalogue or depth=content, and perhaps timeout=12h"
+            raise InvalidArgument("backup.arguments", message, hint="the depth restore is the drill full-restore")
+        repo, _ = await require_repo(self._parts, arguments["repo"]), _timeout_seconds(arguments)
+        line = f"Verify the {_depth(arguments)} of repository {repo.name}."
+        return JobPlan(steps=("read the repository",), lines=(line,), unit="bytes")
+
+    async def run(self, job: RunningJob) -> None:
+        repo, depth = job.arguments["repo"], _depth(job.arguments)
+        verdict = await _Verification(self._parts, job).verdict()
+        await require_repo(self._parts, repo)
+        await verify_results(self._parts, repo).put(depth, verdict, fence=job.fence)
+        _log.info("a verification ended", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
+        if verdict.outcome is not Outcome.TIMED_OUT:
+            with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
+                await catch_up_locks(self._parts, repo, await open_named(self._parts, repo, writable=True))
+        said = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
+        if verdict.outcome is not Outcome.SUCCESSFUL:
+            raise DwError(f"backup.verify_{verdict.outcome.lower()}", said, hint=f"see `dwctl backup repo show {repo}`")
+
+    async def verify(self, job: RunningJob) -> None:
+        kept = await verify_results(self._parts, job.arguments["repo"]).find(_depth(job.arguments))
+        job.conclude(Outcome.SUCCESSFUL + (f": {kept.value.summary}" if kept and kept.value.job == job.id else ""))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Leaves the last verdict as it is."""
+
+
+class _Verification:
+    """One attempt, from the job's cursor on."""
+
+    def __init__(self, parts: DrContext, job: RunningJob) -> None:
+        self._parts, self._job, self._repo = parts, job, job.arguments["repo"]
+        self._cursor = from_json(Cursor, job.cursor) if job.cursor else Cursor(started_unix_ms=parts.clock.unix_ms())
+        self._due_unix_ms = self._cursor.started_unix_ms + _timeout_seconds(job.arguments) * 1000
+        self._listed: list[str] = []
+
+    async def verdict(self) -> VerifyResult:
+        """Raises the errors that may pass, until the time is over."""
+        await self._advance(self._cursor)
+        outcome = Outcome.SUCCESSFUL
+        try:
+            summary = await self._check()
+        except DwError as error:
+            if error.code == FENCED:
+                raise
+            if error.retryable and self._parts.clock.unix_ms() < self._due_unix_ms:
+                await self._advance(replace(self._cursor, trouble=error.message[:LINE_CHARACTERS_MAX]))
+                raise
+            outcome, summary = Outcome.TIMED_OUT if error.retryable else Outcome.FAILED, error.message
+        if wrong := len(self._listed) + self._cursor.damaged:
+            outcome, summary = Outcome.FAILED, f"{wrong} missing or damaged; {summary}"
+        return VerifyResult(
+            outcome=outcome,
+            job=self._job.id,
+            started_unix_ms=self._cursor.started_unix_ms,
+            ended_unix_ms=self._parts.clock.unix_ms(),
+            summary=summary,
+            findings=(*self._listed, *self._cursor.findings)[:NAMED_MAX],
+        )
+
+    async def _check(self) -> str:
+        parts, deep = self._parts, _depth(self._job.arguments) == Depth.CONTENT
+        await self._tick()
+        await repo_lock.enter(parts, self._repo, self._job)
+        repository = await open_named(parts, self._repo)
+        scan = RepoScan(repository, self._tick)
+        chain = await scan.take(await written(parts, self._repo), await repo_lock.archive_stamps(parts, self._repo))
+        if not deep:
+            await scan.note_condemned()
+        self._listed = [*scan.findings.values(), *incomplete(chain)]
+        for finding in self._listed:
+            _log.warning("a repository is damaged", repo=self._repo, finding=finding)
+        (files, size), (spare, spare_size) = await scan.total(needed=True), await scan.total(needed=False)
+        if deep:
+            await self._job.report(total=size)
+            await self._read(repository, scan)
+        said = (
+            f"{counted(len(chain.manifests), 'backup')} in {files} files of {format_bytes(size)}" + ", all read" * deep
+        )
+        if scan.findings and not await repository.target.exists(RESERVE):
+            gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]
+            forget = "".join(f" --forget b{number}" for number in gone[:NAMED_MAX])
+            said += f"; if a prune was interrupted, `dwctl backup prune {self._repo}{forget}` finishes it"
+        return said + (f"; no backup needs {spare} more of {format_bytes(spare_size)}" if spare else "")
+
+    async def _read(self, repository: Repository, scan: RepoScan) -> None:
+        repo = (await require_repo(self._parts, self._repo)).value
+        owned = not repo.read_only and repository.config.owner == self._parts.cluster
+        condemned = {one.path async for one in scan.condemned()}
+        async for file in scan.needed(self._cursor.after):
+            await self._tick()
+            cursor = self._cursor
+            try:
+                await check_file(repository, file.path)
+            except (Corrupt, VersionRefused) as error:
+                if file.path not in scan.findings:
+                    _log.warning("a repository is damaged", repo=self._repo, finding=file.finding(error))
+                    findings = (*cursor.findings, file.finding(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
+                    cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
+                if owned:
+                    await repository.condemn(file.path)
+            else:
+                if owned and file.path in condemned:
+                    await repository.target.delete(CONDEMNED + file.path)
+            await self._advance(replace(cursor, after=file.path, read_bytes=cursor.read_bytes + file.size, trouble=""))
+
+    async def _advance(self, cursor: Cursor) -> None:
+        self._cursor = cursor
+        await self._job.report(done=cursor.read_bytes, cursor=to_json(cursor))
+
+    async def _tick(self) -> None:
+        await self._job.report()
+        if self._parts.clock.unix_ms() >= self._due_unix_ms:
+            cursor = self._cursor
+            where = f"behind {cursor.after}" if cursor.after else "in the catalogue"
+            raise DeadlineExceeded("backup.timed_out", f"time ran out {where}; {cursor.trouble}".removesuffix("; "))
+
+
+def _depth(arguments: Mapping[str, str]) -> str:
+    return arguments.get("depth", "catalogue")
+
+
+def _timeout_seconds(arguments: Mapping[str, str]) -> int:
+    return parse_duration(arguments.get("timeout") or TIMEOUTS[_depth(arguments)])

@@ -1,0 +1,158 @@
+"""Carries a repository across an air gap, in volumes that can each be verified alone.
+
+    volume-0001/LABEL.txt         for people
+                INVENTORY.json    its files, with sizes and SHA-256
+                INVENTORY.sig     Ed25519 signature of ("INVENTORY.json", 0x00, "DWDB", format u16, the inventory)
+                config/, packs/   and so on, as in the repository; every volume has the newest configuration
+
+Invariant: an import writes the configuration last. So its destination is no repository until all volumes are in.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import KIB, format_bytes
+from dwd.features.backup.maintenance.repo_scan import RepoScan
+from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verified
+from dwd.features.backup.repository.inventory import check_bytes
+from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.features.backup.repository.targets.port import Target
+
+INVENTORY, SIGNATURE, LABEL = "INVENTORY.json", "INVENTORY.sig", "LABEL.txt"
+FILES_MAX = 200_000
+FILE_OVERHEAD_BYTES = 5 * KIB
+"""This allows for a file's last block on the medium, and for its line in the inventory."""
+VOLUME_OVERHEAD_BYTES = 128 * KIB
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    path: str
+    size: int
+    sha256: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inventory:
+    """Describes one of the `volumes` of an export."""
+
+    export: str
+    fingerprint: str
+    made: str
+    backups: int
+    volumes: int
+    volume: int = 0
+    files: tuple[Item, ...] = ()
+
+    @property
+    def label(self) -> str:
+        size = format_bytes(sum(one.size for one in self.files))
+        return f"export {self.export}, volume {self.volume} of {self.volumes}: {len(self.files)} files of {size}"
+
+
+async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *, made: str) -> AsyncIterator[Inventory]:
+    """Yields each volume once it is written and read back. Raises AlreadyExists, InvalidArgument, Corrupt."""
+    await require_empty(DirectoryTarget(to))
+    scan = RepoScan(repository)
+    chain = await scan.take({})
+    for finding in scan.findings.values():
+        raise Corrupt("backup.export_damaged", finding, hint="repair it, or give it up: `dwctl backup prune --forget`")
+    config = (await repository.reload()).path
+    inventory = Inventory(
+        export=secrets.token_hex(8),
+        fingerprint=repository.fingerprint,
+        made=made,
+        backups=len(chain.manifests),
+        volumes=sum([1 async for _ in _shares(scan, volume_bytes)]),
+    )
+    async for paths in _shares(scan, volume_bytes):
+        volume, items = DirectoryTarget(to / f"volume-{inventory.volume + 1:04}"), []
+        for path in (config, *paths):
+            stored = await repository.target.get(path)
+            check_bytes(repository.key, path, stored)
+            await _copy(volume, path, stored)
+            items.append(Item(path=path, size=len(stored), sha256=hashlib.sha256(stored).hexdigest()))
+        inventory = replace(inventory, volume=inventory.volume + 1, files=tuple(items))
+        await _copy(volume, INVENTORY, listed := to_json(inventory))
+        await _copy(volume, SIGNATURE, repository.key.sign(INVENTORY, HEAD + listed)[-SIGNATURE_BYTES:])
+        label = (
+            f"dwd {inventory.label}\nrepository {inventory.fingerprint}, {inventory.backups} backups, made {made}\n"
+            "read it with: dwctl backup import VOLUME --identity FILE --to LOCATION\n"
+        )
+        await _copy(volume, LABEL, label.encode())
+        yield inventory
+
+
+async def import_volume(volume: Repository, to: Target | None) -> tuple[Inventory, list[int]]:
+    """Verifies a volume and copies it, unless `to` is None. It can be repeated, and volumes may come in any order.
+
+    Returns its inventory, and the volumes that the destination still lacks. Raises Corrupt, AlreadyExists.
+    """
+    listed = await volume.target.get(INVENTORY)
+    verified(volume.key.public, INVENTORY, HEAD + listed + await volume.target.get(SIGNATURE))
+    inventory = from_json(Inventory, listed)
+    receipts = f"imports/{inventory.export}/"
+    if to is not None and not await to.exists(f"{receipts}begun"):
+        await require_empty(to)
+        await to.put(f"{receipts}begun", [inventory.made.encode()])
+    config, *items = inventory.files
+    configuration = await _checked(volume, config)
+    for item in items:
+        stored = await _checked(volume, item)
+        if to is not None:
+            await _copy(to, item.path, stored)
+    if to is None:
+        return inventory, []
+    await to.put(f"{receipts}{inventory.volume}", [inventory.label.encode()])
+    arrived = {file.path async for file in to.files(receipts)}
+    lacking = [number for number in range(1, inventory.volumes + 1) if f"{receipts}{number}" not in arrived]
+    if not lacking:
+        await _copy(to, config.path, configuration)
+    return inventory, lacking
+
+
+async def require_empty(target: Target) -> None:
+    """Raises AlreadyExists if a destination has files."""
+    async for file in target.files():
+        if not file.path.startswith("partial/"):
+            raise AlreadyExists("backup.not_empty", "the destination holds other files", hint="choose an empty one")
+
+
+async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
+    paths: list[str] = []
+    used = VOLUME_OVERHEAD_BYTES
+    async for file in scan.needed():
+        size = file.size + FILE_OVERHEAD_BYTES
+        if VOLUME_OVERHEAD_BYTES + size > volume_bytes:
+            message = f"{file.path} needs a volume of {format_bytes(VOLUME_OVERHEAD_BYTES + size)}"
+            raise InvalidArgument("backup.volume_size", message, hint="raise --volume-size")
+        if file.path.startswith("config/"):
+            continue
+        if used + size > volume_bytes or len(paths) == FILES_MAX:
+            yield paths
+            paths, used = [], VOLUME_OVERHEAD_BYTES
+        paths.append(file.path)
+        used += size
+    yield paths
+
+
+async def _checked(volume: Repository, item: Item) -> bytes:
+    stored = await volume.target.get(item.path)
+    if hashlib.sha256(stored).hexdigest() != item.sha256:
+        raise damaged(item.path, "is not what the inventory lists")
+    return stored
+
+
+async def _copy(to: Target, path: str, stored: bytes) -> None:
+    await to.put(path, [stored])
+    if await to.get(path) != stored:
+        raise damaged(path, "reads back with other bytes from the destination")

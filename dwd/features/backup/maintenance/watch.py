@@ -1,0 +1,66 @@
+"""Exports verification results as metrics, and logs each new alarm. It runs on the control group's leader."""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.backup.catalogue.entries import REPO_KIND, repos
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.status import MaintenanceStatus, maintenance_status
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.worker import Progress
+
+_log = structlog.get_logger("dwd.dr")
+_FAILED = metrics.gauge(
+    "dwd.backup.verification.failed",
+    "1 if the last verification failed or timed out",
+    labels=("repo", "depth"),
+    needed_by=Audience.ON_CALL,
+)
+_OVERDUE = metrics.gauge(
+    "dwd.backup.verification.overdue",
+    "1 if a scheduled verification is overdue",
+    labels=("repo", "depth"),
+    needed_by=Audience.ON_CALL,
+)
+_AGE = metrics.gauge(
+    "dwd.backup.verification.age",
+    "Time since the last verification ended",
+    "s",
+    labels=("repo", "depth"),
+    needed_by=Audience.AUDITORS,
+)
+
+
+class VerifyWatch:
+    """The worker that polls the verification results."""
+
+    name = "backup.verdicts"
+    idle_seconds = 30.0
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+        self._seen: list[MaintenanceStatus] = []
+        _FAILED.watch(lambda: [(float(one.failed), _labels(one)) for one in self._seen])
+        _OVERDUE.watch(lambda: [(float(one.overdue), _labels(one)) for one in self._seen])
+        _AGE.watch(self._ages)
+
+    async def work(self) -> Progress:
+        parts, seen = self._parts, []
+        if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(REPO_KIND):
+            async for repo in repos(parts).each():
+                seen += await maintenance_status(parts, repo)
+        for alarm in {one.alarm for one in seen} - {"", *(one.alarm for one in self._seen)}:
+            _log.warning("a repository needs attention", alarm=alarm)
+        self._seen = seen
+        return Progress.IDLE
+
+    def _ages(self) -> metrics.Reading:
+        now = self._parts.clock.unix_ms()
+        return [((now - one.verdict.ended_unix_ms) / 1000, _labels(one)) for one in self._seen if one.verdict]
+
+
+def _labels(standing: MaintenanceStatus) -> dict[str, str]:
+    return {"repo": standing.repo, "depth": standing.work}

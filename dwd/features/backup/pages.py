@@ -1,0 +1,107 @@
+"""Backups and drills: what is protected how well, and what recovering from it has cost when it was tried."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from dwd.api.console.formats import optional
+from dwd.api.console.graph import Graph, Line
+from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.lists import ROWS, paginate
+from dwd.api.console.pages.trends import trend
+from dwd.api.s3.exchange import Reply
+
+RUNS_LISTED = 20
+MARGIN_SECONDS_MIN = 600
+
+
+async def _policies(view: View) -> Values:
+    policies, repositories = await asyncio.gather(
+        view.look("Backups/ListBackupPolicies"), view.look("Repositories/ListRepositories")
+    )
+    return {
+        "rows": sorted(policies.policies, key=lambda one: (not one.alarms, one.name))[:ROWS],
+        "repositories": sorted(repositories.repositories, key=lambda one: (not one.alarms, one.name))[:ROWS],
+    }
+
+
+async def _drills(view: View) -> Values:
+    found = await view.look("Drills/ListDrills")
+    tried = (view.look("Drills/ListDrills", scenario=one.name) for one in found.scenarios if one.runs)
+    runs = {one.name: one.runs for reply in await asyncio.gather(*tried) for one in reply.scenarios}
+    newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda one: -one[1].began_unix_ms)
+    return {
+        "found": found,
+        "rto": drill_graph(runs, "rto_seconds"),
+        "rpo": drill_graph(runs, "rpo_seconds"),
+        "runs": newest[:RUNS_LISTED],
+    }
+
+
+def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
+    """Draws one figure of every run, with a line for each scenario."""
+    seen = {name: {run.began_unix_ms // 1_000: optional(run, figure) for run in its} for name, its in runs.items()}
+    times = sorted({second for values in seen.values() for second in values})
+    if times:  # a margin keeps the first and the last run off the edges, and gives a lone one a scale
+        margin = max(MARGIN_SECONDS_MIN, (times[-1] - times[0]) // 20)
+        times = [times[0] - margin, *times, times[-1] + margin]
+    lines = [Line(label=name, values=[values.get(second) for second in times]) for name, values in seen.items()]
+    return Graph(unix_ms=[second * 1_000 for second in times], lines=lines, unit="s", dots=True)
+
+
+async def _stored(view: View) -> Values:
+    found = await view.look("Repositories/ListBackups", name=view.arguments["repo"])
+    return {"found": found, "shown": paginate(view, found.backups[::-1])}
+
+
+async def _report(view: View) -> Values:
+    found = await view.look("Drills/GetDrillReport", drill=view.arguments["drill"])
+    return {"report": json.loads(found.content)}
+
+
+async def _report_file(transfer: Transfer) -> Reply:
+    given = transfer.view.arguments
+    form = given["format"] or "json"
+    found = await transfer.view.call("Drills/GetDrillReport", drill=given["drill"], format=form)
+    return Reply(headers=attachment(f"drill-{found.job}.{form}"), body=found.content)
+
+
+PAGES = (
+    Page(
+        path="/ui/backups",
+        title="Backups and drills",
+        template="backups.html",
+        section=Section.OPERATE,
+        query=("span",),
+        parts=(
+            Part(name="policies", load=_policies, seconds=30),
+            trend("dwd.backup.rpo", by="policy", combine="max", unit="s"),
+            Part(name="drills", load=_drills, seconds=30),
+        ),
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/backups/repositories/{repo}",
+        title="Repository {repo}",
+        template="repository.html",
+        query=("skip",),
+        parts=(Part(name="stored", load=_stored, seconds=None),),
+        files=("pages.css",),
+    ),
+    Page(
+        path="/ui/backups/drills/{drill}",
+        title="Drill {drill}",
+        template="drill.html",
+        load=_report,
+        doors=(
+            TransferRoute(
+                method="GET", path="/ui/backups/drills/{drill}/report", query=("format",), handle=_report_file
+            ),
+        ),
+        files=("pages.css",),
+    ),
+)

@@ -1,0 +1,131 @@
+"""Follows the archive's segments, starting from a manifest."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+
+from dwd.base.errors import Corrupt
+from dwd.base.ids import Stamp
+from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.core.rows import Row
+from dwd.features.backup.repository.core.segments import (
+    ControlEntry,
+    Segment,
+    archived_at,
+    control_folder,
+    decode_segment,
+    shard_folder,
+)
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered
+from dwd.features.backup.repository.repository import Repository
+from dwd.runtime.concurrency import for_each_concurrent
+
+SEGMENTS_AT_ONCE = 8
+FOR_EVER = Stamp((1 << 63) - 1)
+
+
+class SegmentWalk:
+    """Walks one shard's segments by their names.
+
+    Afterwards, `covered` is the stamp up to which no change is missing. If the walk ended early although later segments
+    exist, `hole` names the missing segment.
+    """
+
+    def __init__(self, repository: Repository, manifest: Manifest, start: ShardPosition) -> None:
+        self.covered = manifest.cut
+        self.hole: Corrupt | None = None
+        self._target = repository.target
+        self._folder = shard_folder(manifest.policy, manifest.hold, start.shard)
+        self._position = start.position
+
+    async def segments(self, until: Stamp = FOR_EVER) -> AsyncIterator[Segment]:
+        """Yields the segments that bring new changes, and the one whose watermark vouches for `covered`."""
+        witness = None
+        async for path in self._listed():
+            segment = archived_at(path)
+            if self.covered >= until:
+                break
+            if not isinstance(segment, Segment):
+                continue
+            if segment.after > self._position:
+                self.hole = self.hole or missing(f"{self._folder}{segment.after:016x}-*")
+                continue
+            if segment.watermark > self.covered:
+                self.covered, witness = segment.watermark, segment
+            if segment.last > self._position:
+                self._position, self.hole = segment.last, None
+                witness = None if witness is segment else witness
+                yield segment
+        if witness is not None:
+            yield witness
+
+    async def _listed(self) -> AsyncIterator[str]:
+        """Lists once more from a hole on: of two files that arrive during a listing, it may show only the later."""
+        last = ""
+        async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):
+            yield (last := file.path)
+        if self.hole is not None:
+            async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):
+                if file.path > last:
+                    return
+                yield file.path
+
+
+def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, ...]:
+    """Returns how far the policy's two newest archives go, given the stamps of the folders of all policies."""
+    own = sorted((folder.split("/"), stamp) for folder, stamp in shipped.items() if folder.split("/")[1] == policy)
+    return tuple(ArchiveEnd(hold=int(names[2], 16), stamp=stamp) for names, stamp in own[-2:])
+
+
+async def is_ended(repository: Repository, manifest: Manifest) -> bool:
+    """Returns whether a prune has given up the times behind this backup."""
+    return await repository.target.exists(numbered("ended", manifest.number))
+
+
+async def reach(repository: Repository, manifest: Manifest, until: Stamp = FOR_EVER) -> tuple[Stamp, list[Corrupt]]:
+    """Returns the last stamp up to `until` that the archive covers from this manifest on, and the holes that end it."""
+    if await is_ended(repository, manifest):
+        return manifest.cut, []
+    trails = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
+    for trail in trails:
+        async for _ in trail.segments(until):
+            pass
+    covered = min((trail.covered for trail in trails), default=manifest.cut)
+    return min(covered, until), [trail.hole for trail in trails if trail.hole is not None]
+
+
+async def read_segment(repository: Repository, segment: Segment) -> tuple[list[str], list[tuple[Stamp, Row]]]:
+    """Returns the packs that a segment needs, and its changes."""
+    return await asyncio.to_thread(decode_segment, await repository.load(segment.path))
+
+
+async def loaded(repository: Repository, segments: AsyncIterator[Segment]) -> AsyncIterator[bytes]:
+    """Yields the contents of segments in their order, and reads a few of them at a time."""
+    contents: dict[str, bytes] = {}
+
+    async def load(path: str) -> None:
+        contents[path] = await repository.load(path)
+
+    while paths := [one.path for _ in range(SEGMENTS_AT_ONCE) if (one := await anext(segments, None))]:
+        await for_each_concurrent(paths, load, at_once=len(paths))
+        for path in paths:
+            yield contents.pop(path)
+
+
+async def control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
+    """Returns the file of control at a stamp, and the next one if there is one. Raises Corrupt if it is missing.
+
+    `named` is the newest entry up to the stamp that a segment names.
+    """
+    following = []
+    folder, path, since = control_folder(manifest.policy, manifest.hold), manifest.control, manifest.cut
+    async for file in repository.target.files(folder, after=f"{folder}{manifest.cut + 1:016x}"):
+        if isinstance(entry := archived_at(file.path), ControlEntry):
+            if entry.stamp > stamp:
+                named, following = max(named, entry.previous), [entry.path]
+                break
+            path, since = entry.path, entry.stamp
+    if named > since:
+        raise missing(f"{folder}{named:016x}-*")
+    return [path, *following]

@@ -1,0 +1,153 @@
+"""The manifests of a repository. They are numbered without holes, and each holds the digest of the one before it.
+
+Invariant: every number up to the newest has a manifest or a stub. Where both exist, the stub counts.
+Hazard: the loss of the newest manifests leaves a whole chain. Only a record kept elsewhere shows it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import pairwise
+
+from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, VersionRefused
+from dwd.base.json_form import from_json, to_json
+from dwd.features.backup.repository.core.damage import damaged, unlisted
+from dwd.features.backup.repository.core.keys import SALT_BYTES, verified
+from dwd.features.backup.repository.core.values import Manifest, Stub, number_in, numbered
+from dwd.features.backup.repository.repository import Repository
+
+TRIES_MAX = 32
+HOLE_NUMBERS_MAX = 1000
+"""Of a longer run of missing manifests, only so many are named."""
+LINK_BYTES_MAX = 1 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Chain:
+    """The sound manifests, oldest first, and what is wrong with the others. `newest` is the highest number in use."""
+
+    manifests: tuple[Manifest, ...]
+    damage: tuple[DwError, ...]
+    newest: int
+
+
+async def read_chain(repository: Repository, *, stubs: bool = True, newest: int = 0) -> Chain:
+    """Checks signatures and links. `newest` is a number that is known to have been written.
+
+    Without `stubs`, only those behind the newest manifest are read.
+    """
+    paths, damage = await _paths(repository, newest)
+    live = max((number for number, path in paths.items() if path.startswith("manifests/")), default=0)
+    manifests, before = [], (0, "")
+    for number, path in sorted(paths.items()):
+        if not stubs and number < live and path.startswith("stubs/"):
+            continue
+        try:
+            link, digest = await read_link(repository, path)
+        except (Corrupt, VersionRefused) as error:
+            damage.append(error)
+            continue
+        if before[0] == number - 1 and before[1] and link.previous not in {"", before[1]}:
+            damage.append(damaged(paths[number - 1], f"is not the manifest that {path} follows"))
+        before = (number, digest)
+        if isinstance(link, Manifest):
+            manifests.append(link)
+    return Chain(manifests=tuple(manifests), damage=tuple(damage), newest=max(paths, default=0))
+
+
+async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub, str]:
+    """Returns a manifest or a stub, and the digest that the next manifest holds."""
+    stored = await repository.target.get(path, 0, LINK_BYTES_MAX)
+    plain = repository.key.unseal(path, verified(repository.key.public, path, stored))
+    if path.startswith("stubs/"):
+        stub = from_json(Stub, plain)
+        return stub, stub.digest
+    return from_json(Manifest, plain), hashlib.sha256(stored).hexdigest()
+
+
+async def append(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
+    """Gives a manifest the next number. If this policy, hold and cut have one already, that is returned."""
+    for _ in range(TRIES_MAX):
+        paths, _damage = await _paths(repository, known)
+        newest, previous = max(paths, default=0), ""
+        for number, path in sorted(paths.items(), reverse=True):
+            if number < newest and path.startswith("stubs/"):
+                continue
+            try:
+                link, digest = await read_link(repository, path)
+            except (Corrupt, VersionRefused):  # damage to an old backup must not prevent a new one
+                continue
+            previous = digest if number == newest else previous
+            if isinstance(link, Manifest) and (link.policy, link.hold) == (draft.policy, draft.hold):
+                if link.cut == draft.cut:
+                    return link
+                if link.cut < draft.cut:
+                    break
+        manifest = replace(draft, number=newest + 1, previous=previous)
+        if await _put(repository, manifest):
+            return manifest
+    raise Busy("repository.contended", "other backups keep taking the next number", hint="try again")
+
+
+async def retire(repository: Repository, number: int) -> None:
+    """Replaces a manifest by its stub. It can be repeated. The files that the manifest named stay."""
+    path, stub = numbered("manifests", number), numbered("stubs", number)
+    if not await repository.target.exists(stub):
+        link, digest = await read_link(repository, path)
+        _ = await _put(repository, Stub(number=number, previous=link.previous, digest=digest))
+    _ = await read_link(repository, stub)
+    await repository.target.delete(path)
+
+
+async def retire_without_room(repository: Repository, number: int) -> None:
+    """Deletes a manifest first, to make room for its stub. Until a stub is written, the chain has a hole there."""
+    path, stub = numbered("manifests", number), Stub(number=number, previous="", digest="")
+    with suppress(Corrupt, VersionRefused):
+        link, digest = await read_link(repository, path)
+        stub = Stub(number=number, previous=link.previous, digest=digest)
+    await repository.target.delete(path)
+    with suppress(NoSpace):
+        _ = await _put(repository, stub)
+
+
+async def give_up(repository: Repository, number: int) -> None:
+    """Writes a stub without digests for a manifest that is lost or damaged."""
+    _ = await _put(repository, Stub(number=number, previous="", digest=""))
+
+
+async def _put(repository: Repository, link: Manifest | Stub) -> bool:
+    sealed = repository.key.seal(link.path, to_json(link), secrets.token_bytes(SALT_BYTES))
+    return await repository.target.put(link.path, [repository.key.sign(link.path, sealed)])
+
+
+async def _paths(repository: Repository, newest: int) -> tuple[dict[int, str], list[DwError]]:
+    """Returns the file of each number. It asks for those that the listing lacks, and for those behind its end."""
+    paths, hidden = await _listed(repository), []
+    numbers = sorted({0, *paths, max([newest, *paths]) + 1})
+    for low, high in pairwise(numbers):
+        for number in range(low + 1, min(high, low + 1 + HOLE_NUMBERS_MAX)):
+            found = await _probed(repository, number)
+            paths[number] = found or numbered("manifests", number)
+            hidden += [number] if found else []
+    number = numbers[-1]
+    while found := await _probed(repository, number):
+        paths[number] = found
+        hidden.append(number)
+        number += 1
+    again = await _listed(repository) if hidden else {}  # they may just have been written
+    return paths, [unlisted(paths[number]) for number in hidden if number not in again]
+
+
+async def _listed(repository: Repository) -> dict[int, str]:
+    paths = [file.path for folder in ("manifests/", "stubs/") async for file in repository.target.files(folder)]
+    return {number: path for path in paths if (number := number_in(path))}
+
+
+async def _probed(repository: Repository, number: int) -> str:
+    for folder in ("stubs", "manifests"):
+        if await repository.target.exists(path := numbered(folder, number)):
+            return path
+    return ""

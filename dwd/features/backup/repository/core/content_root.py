@@ -1,0 +1,37 @@
+"""A digest of a set of versions that any cluster can compute again from what it holds.
+
+It is the sum of the versions' SHA-256 digests, modulo 2**256. So order does not matter, and a job can keep a partial
+sum in its cursor. It leaves out what a restore changes: names of blobs, wrapped keys, and headers.
+
+Hazard: a sum shows accidents, but not sets that somebody made to collide. The Merkle root guards against forgery.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from collections.abc import Iterable
+
+from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.repository.core.rows import join_fields, sort_key
+
+EMPTY_ROOT = "0" * 64
+
+
+def content_root(versions: Iterable[SavedVersion], start: str = EMPTY_ROOT) -> str:
+    """Returns the root of these versions together with those whose root is `start`."""
+    return sum_of_roots((start, sum_of_roots(map(_digest, versions))))
+
+
+def sum_of_roots(roots: Iterable[str]) -> str:
+    """Returns the root of the union of sets that have no version in common."""
+    return f"{sum(int(root, 16) for root in roots) % (1 << 256):064x}"
+
+
+def _digest(version: SavedVersion) -> str:
+    content = version.content
+    facts = struct.pack(">QQ?", content.size, content.modified, content.marker)
+    blocks = b"".join(struct.pack(">II", block.length, block.crc32c) for block in version.blocks)
+    texts = (content.etag.encode(), content.checksum.encode())
+    fields = (sort_key(version.name), facts, *texts, version.inline or b"", blocks)
+    return hashlib.sha256(join_fields(fields)).hexdigest()

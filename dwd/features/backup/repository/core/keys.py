@@ -1,0 +1,90 @@
+"""The key of a repository, and the envelopes that it makes.
+
+    box     salt[16] | AES-256-GCM(HMAC(sealing key, salt), nonce 0, context) | tag[16]
+    sealed  "DWDB" | format u16 | box of one zstd frame, with the path as context
+    signed  "DWDB" | format u16 | body | Ed25519 signature[64] of (path, 0x00, all bytes before it)
+
+Hazard: a salt must be random. Two boxes with the same salt would share key and nonce.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+
+import zstandard
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from dwd.base.signatures import is_signed
+from dwd.features.backup.repository.core.damage import damaged, too_new
+
+FORMAT = 1
+MAGIC = b"DWDB"
+HEAD = MAGIC + FORMAT.to_bytes(2)
+KEY_BYTES = 32
+SALT_BYTES = 16
+TAG_BYTES = 16
+SIGNATURE_BYTES = 64
+_NONCE = bytes(12)
+
+
+class RepositoryKey:
+    """Seals, names and signs with keys that follow from one secret. Whatever opens raises Corrupt."""
+
+    def __init__(self, secret: bytes) -> None:
+        self.secret = secret
+        self._sealing = hmac.digest(secret, b"dwd backup sealing", "sha256")
+        self._naming = hmac.digest(secret, b"dwd backup naming", "sha256")
+        self._signing = Ed25519PrivateKey.from_private_bytes(hmac.digest(secret, b"dwd backup signing", "sha256"))
+        self.public = self._signing.public_key().public_bytes_raw()
+
+    def name_of(self, plain: bytes) -> str:
+        """Returns a digest that tells nothing about the bytes to whoever lacks the key."""
+        return hmac.digest(self._naming, plain, "sha256")[:20].hex()
+
+    def box(self, plain: bytes, *, context: bytes, salt: bytes) -> bytes:
+        return salt + self._cipher(salt).encrypt(_NONCE, plain, context)
+
+    def unbox(self, path: str, box: bytes | memoryview, *, context: bytes) -> bytes:
+        try:
+            return self._cipher(bytes(box[:SALT_BYTES])).decrypt(_NONCE, memoryview(box)[SALT_BYTES:], context)
+        except InvalidTag:
+            raise damaged(path) from None
+
+    def seal(self, path: str, plain: bytes, salt: bytes) -> bytes:
+        return HEAD + self.box(zstandard.compress(plain, 1), context=path.encode(), salt=salt)
+
+    def unseal(self, path: str, stored: bytes) -> bytes:
+        # nosemgrep: unbounded-read - the box is authenticated first, so this key made the frame
+        return zstandard.decompress(self.unbox(path, body_of(path, stored), context=path.encode()))
+
+    def sign(self, path: str, stored: bytes) -> bytes:
+        """Returns the bytes with their signature behind them."""
+        return stored + self._signing.sign(path.encode() + b"\0" + stored)
+
+    def _cipher(self, salt: bytes) -> AESGCM:
+        return AESGCM(hmac.digest(self._sealing, salt, "sha256"))
+
+
+def verified(public: bytes, path: str, stored: bytes) -> bytes:
+    """Returns a signed file without its signature. Raises Corrupt, VersionRefused."""
+    _ = body_of(path, stored)
+    signed, signature = stored[:-SIGNATURE_BYTES], stored[-SIGNATURE_BYTES:]
+    if not is_signed(public, signature, path.encode() + b"\0" + signed):
+        raise damaged(path, "does not have the repository's signature")
+    return signed
+
+
+def body_of(path: str, stored: bytes) -> memoryview:
+    """Returns what follows the magic and the format. Raises Corrupt, VersionRefused."""
+    if stored.startswith(HEAD):
+        return memoryview(stored)[len(HEAD) :]
+    found = int.from_bytes(stored[len(MAGIC) : len(HEAD)])
+    raise too_new(path, found) if stored.startswith(MAGIC) and found > FORMAT else damaged(path)
+
+
+def fingerprint_of(public: bytes) -> str:
+    """Returns the 32 hex digits by which people recognise a repository."""
+    return hashlib.sha256(public).hexdigest()[:32]

@@ -1,0 +1,61 @@
+"""A pack holds blobs, each in a box of its own, behind the table that says where they are.
+
+    pack   "DWDB" | format u16 | length of the next box u32 | box of the table | box of each blob
+    table  fields, each: length of the blob's box u32 | its tag[16] | the blob's name
+
+A pack is named by the digest of its table. The table's context is the path; a blob's is "blob", 0x00 and its name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.units import MIB
+from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, RepositoryKey, body_of
+from dwd.features.backup.repository.core.rows import join_fields, split_fields
+
+PACK_BYTES = 16 * MIB
+"""A pack is closed once it holds this much. With its last blob and its table it stays below 64 MiB."""
+BLOB_BYTES_MAX = 40 * MIB
+BLOB_NAME_BYTES_MAX = 255
+BLOBS_MAX = 4096
+TABLE_BYTES_MAX = 2 * MIB
+BLOB_CONTEXT = b"blob\0"
+_TABLE_AT = len(HEAD) + 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlobPlace:
+    """Says where the box of a blob lies."""
+
+    blob: bytes
+    pack: str
+    offset: int
+    length: int
+
+
+def pack_head(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: bytes) -> tuple[str, bytes]:
+    """Returns the path of the pack of these boxes, and the bytes that stand before them."""
+    table = join_fields(len(box).to_bytes(4) + box[-TAG_BYTES:] + blob for blob, box in boxes.items())
+    path = f"packs/{key.name_of(table)}"
+    return path, HEAD + join_fields([key.box(table, context=path.encode(), salt=salt)])
+
+
+def head_bytes(path: str, start: bytes) -> int:
+    """Returns where the first blob begins. Raises Corrupt, VersionRefused."""
+    length = int.from_bytes(body_of(path, start)[:4])
+    if length > TABLE_BYTES_MAX:
+        raise damaged(path)
+    return _TABLE_AT + length
+
+
+def places_in(key: RepositoryKey, path: str, head: bytes) -> list[BlobPlace]:
+    """Reads the table of a pack. Raises Corrupt, VersionRefused."""
+    offset, found = head_bytes(path, head), []
+    for entry in split_fields(key.unbox(path, head[_TABLE_AT:offset], context=path.encode())):
+        length = int.from_bytes(entry[:4])
+        found.append(BlobPlace(blob=entry[4 + TAG_BYTES :], pack=path, offset=offset, length=length))
+        offset += length
+    return found

@@ -1,0 +1,44 @@
+"""Cuts sorted rows into pages. A page is stored as fields: sort key, row, sort key, row, and so on.
+
+Invariant: boundaries follow from the rows alone. So equal states have equal pages, however they came about.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from itertools import chain
+
+from dwd.base.units import KIB
+from dwd.features.backup.repository.core.rows import Row, join_fields, split_fields
+
+PAGE_BYTES = 512 * KIB
+"""The usual size. A page ends at the latest with the row that takes it past four times as much."""
+
+
+def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]], list[Row]]:
+    """Returns the pages that end at a boundary, and the rows behind the last of them."""
+    pages, start, held = [], 0, 0
+    for end, (key, row) in enumerate(rows, 1):
+        weight = len(key) + len(row)
+        held += weight
+        if held >= 4 * page_bytes or int.from_bytes(hashlib.sha256(key).digest()[:8]) % page_bytes < weight:
+            pages.append(rows[start:end])
+            start, held = end, 0
+    return pages, list(rows[start:])
+
+
+def overlaid(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
+    """Returns the rows that are left after the changes, in order."""
+    return sorted(one for one in dict(chain(rows, changes)).items() if one[1])
+
+
+def encode_page(rows: Iterable[Row]) -> bytes:
+    """Returns the rows as they are stored."""
+    return join_fields(chain.from_iterable(rows))
+
+
+def decode_page(plain: bytes) -> list[Row]:
+    """Undoes `encode_page`."""
+    fields = split_fields(plain)
+    return list(zip(fields[::2], fields[1::2], strict=True))

@@ -1,0 +1,107 @@
+"""Versions as bytes. All numbers are big-endian.
+
+    fields    (length u32 | bytes)*
+    sort key  bucket | 00 | key, with 00 written as 00 ff | 00 00 | version u64
+    row       fields: facts, etag, checksum, headers, sealing, inline, parts, blocks
+    facts     size u64 | modified u64 | locked until u64 | lock mode u8 | legal hold, marker, versioned, inline: u8 each
+    parts     fields, each: size u64 | checksum
+    blocks    fields, each: length u32 | crc32c u32 | plain u32 | packing u32 | within u64 | blob size u8 | blob | salt
+
+Invariant: sort keys compare as `VersionName`s do.
+Hazard: the decoders trust their input. It must come out of a box.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable
+
+from dwd.base.versions import Lock, LockMode
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
+from dwd.meta.core.shard.replication.rows import Content, ContentPart
+
+Row = tuple[bytes, bytes]
+"""A sort key and its row. An empty row says that the version was removed."""
+
+_FACTS = struct.Struct(">QQQB????")
+_BLOCK = struct.Struct(">IIIIQB")
+
+
+def join_fields(fields: Iterable[bytes]) -> bytes:
+    """Returns the fields, each behind its length."""
+    return b"".join([piece for one in fields for piece in (len(one).to_bytes(4), one)])
+
+
+def split_fields(joined: bytes) -> list[bytes]:
+    """Undoes `join_fields`."""
+    found, at = [], 0
+    while at < len(joined):
+        start = at + 4
+        at = start + int.from_bytes(joined[at:start])
+        found.append(joined[start:at])
+    return found
+
+
+def sort_prefix(bucket: str, prefix: str) -> bytes:
+    """Returns what the sort keys of all keys with this prefix begin with."""
+    return bucket.encode() + b"\0" + prefix.encode().replace(b"\0", b"\0\xff")
+
+
+def sort_key(name: VersionName) -> bytes:
+    """Returns the name as bytes."""
+    return sort_prefix(name.bucket, name.key) + b"\0\0" + name.version.to_bytes(8)
+
+
+def name_of(key: bytes) -> VersionName:
+    """Undoes `sort_key`."""
+    bucket, _, rest = key[:-10].partition(b"\0")
+    text = rest.replace(b"\0\xff", b"\0").decode()
+    return VersionName(bucket=bucket.decode(), key=text, version=int.from_bytes(key[-8:]))
+
+
+def encode_row(version: SavedVersion | None) -> bytes:
+    """Returns all of a version but its name."""
+    if version is None:
+        return b""
+    content, lock = version.content, version.content.lock
+    flags = (lock.hold, content.marker, version.versioned, version.inline is not None)
+    facts = _FACTS.pack(content.size, content.modified, lock.until_unix_ms, lock.mode, *flags)
+    parts = join_fields(part.size.to_bytes(8) + part.checksum.encode() for part in content.parts)
+    blocks = join_fields(map(_encode_block, version.blocks))
+    texts = (content.etag.encode(), content.checksum.encode())
+    return join_fields((facts, *texts, content.headers, content.sealing, version.inline or b"", parts, blocks))
+
+
+def decode_row(key: bytes, row: bytes) -> SavedVersion:
+    """Returns the version that a sort key and its row describe."""
+    facts, etag, checksum, headers, sealing, inline, parts, blocks = split_fields(row)
+    size, modified, until, mode, hold, marker, versioned, is_inline = _FACTS.unpack(facts)
+    content = Content(
+        size=size,
+        etag=etag.decode(),
+        modified=modified,
+        headers=headers,
+        checksum=checksum.decode(),
+        marker=marker,
+        lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=hold),
+        parts=tuple(ContentPart(size=int.from_bytes(p[:8]), checksum=p[8:].decode()) for p in split_fields(parts)),
+        sealing=sealing,
+    )
+    return SavedVersion(
+        name=name_of(key),
+        content=content,
+        versioned=versioned,
+        inline=inline if is_inline else None,
+        blocks=tuple(map(_decode_block, split_fields(blocks))),
+    )
+
+
+def _encode_block(block: SavedBlock) -> bytes:
+    fixed = _BLOCK.pack(block.length, block.crc32c, block.plain, block.packing, block.within, len(block.blob))
+    return fixed + block.blob + block.salt
+
+
+def _decode_block(encoded: bytes) -> SavedBlock:
+    length, crc32c, plain, packing, within, blob_bytes = _BLOCK.unpack_from(encoded)
+    blob, salt = encoded[_BLOCK.size :][:blob_bytes], encoded[_BLOCK.size + blob_bytes :]
+    return SavedBlock(blob=blob, length=length, crc32c=crc32c, plain=plain, packing=packing, within=within, salt=salt)

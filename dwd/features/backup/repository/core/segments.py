@@ -1,0 +1,112 @@
+"""The files of the archive. Their names say what they cover, so a listing tells what can be restored.
+
+    archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   fields: head; stamp u64, sort key, row of each change
+    archive/POLICY/HOLD/control/STAMP-PREVIOUS       control as the caller gave it
+
+Every number in a name has 16 hex digits. The head is the stamp u64 of an entry of control that was written just before,
+or 0, and then the paths of the packs that the changes need, with spaces between them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import Stamp
+from dwd.features.backup.core.saved import SavedChange
+from dwd.features.backup.repository.core.rows import Row, encode_row, join_fields, sort_key, split_fields
+
+_POLICY = r"([A-Za-z0-9_][A-Za-z0-9_.-]{0,127})"
+_NUMBER = r"([0-9a-f]{16})"
+_SEGMENT = re.compile(f"archive/{_POLICY}/{_NUMBER}/{_NUMBER}/{_NUMBER}-{_NUMBER}-{_NUMBER}")
+_CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Segment:
+    """Holds a shard's history behind the position `after`, up to and including the position `last`.
+
+    Positions are any numbers that rise along the history. Every change behind `last` has a stamp above `watermark`.
+    Segments may overlap. One with `after == last` holds nothing, and only moves the watermark.
+    """
+
+    policy: str
+    hold: int
+    shard: int
+    after: int
+    last: int
+    watermark: Stamp
+
+    @property
+    def path(self) -> str:
+        folder = shard_folder(self.policy, self.hold, self.shard)
+        return f"{folder}{self.last:016x}-{self.watermark:016x}-{self.after:016x}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControlEntry:
+    """Holds control as it was from `stamp` on. `previous` is the stamp of the entry before it, or 0."""
+
+    policy: str
+    hold: int
+    stamp: Stamp
+    previous: Stamp
+
+    @property
+    def path(self) -> str:
+        return f"{control_folder(self.policy, self.hold)}{self.stamp:016x}-{self.previous:016x}"
+
+
+def shard_folder(policy: str, hold: int, shard: int) -> str:
+    """Returns the folder of a shard's segments."""
+    return f"{hold_folder(policy, hold)}{shard:016x}/"
+
+
+def control_folder(policy: str, hold: int) -> str:
+    """Returns the folder of the entries of control."""
+    return f"{hold_folder(policy, hold)}control/"
+
+
+def hold_folder(policy: str, hold: int) -> str:
+    """Returns the folder of all that was archived under a hold. Raises InvalidArgument."""
+    if not re.fullmatch(_POLICY, policy):
+        raise InvalidArgument("repository.bad_policy", "the name of a policy has letters, digits, '_', '.' and '-'")
+    return f"archive/{policy}/{hold:016x}/"
+
+
+def archived_at(path: str) -> Segment | ControlEntry | None:
+    """Returns what a path names, or None if it names no file of the archive."""
+    if found := _SEGMENT.fullmatch(path):
+        hold, shard, last, watermark, after = (int(digits, 16) for digits in found.groups()[1:])
+        return Segment(policy=found[1], hold=hold, shard=shard, after=after, last=last, watermark=Stamp(watermark))
+    if found := _CONTROL.fullmatch(path):
+        hold, stamp, previous = (int(digits, 16) for digits in found.groups()[1:])
+        return ControlEntry(policy=found[1], hold=hold, stamp=Stamp(stamp), previous=Stamp(previous))
+    return None
+
+
+def encode_segment(packs: Iterable[str], control: Stamp, changes: Iterable[SavedChange]) -> bytes:
+    """Returns the content of a segment."""
+    fields = [control.to_bytes(8) + " ".join(packs).encode()]
+    for change in changes:
+        fields += (change.stamp.to_bytes(8), sort_key(change.name), encode_row(change.after))
+    return join_fields(fields)
+
+
+def decode_segment(plain: bytes) -> tuple[list[str], list[tuple[Stamp, Row]]]:
+    """Returns the packs that a segment needs, and its changes."""
+    _, *rest = split_fields(plain)
+    changes = [(Stamp(int.from_bytes(rest[at])), (rest[at + 1], rest[at + 2])) for at in range(0, len(rest), 3)]
+    return packs_needed(plain), changes
+
+
+def packs_needed(plain: bytes) -> list[str]:
+    """Returns the packs that a segment names, without reading its changes."""
+    return plain[12 : 4 + int.from_bytes(plain[:4])].decode().split()
+
+
+def control_before(plain: bytes) -> Stamp:
+    """Returns the stamp of the entry of control that a segment names, or 0."""
+    return Stamp(int.from_bytes(plain[4:12]))

@@ -1,0 +1,165 @@
+"""The documents of a repository. They are stored as JSON, so the names of their fields are part of the format."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+
+from dwd.base.ids import Stamp
+from dwd.features.backup.core.saved import Scope
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recipient:
+    """Somebody who can open the repository. `escrow` marks an identity that is kept offline."""
+
+    recipient: str
+    escrow: bool = False
+    wrapped: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Config:
+    """Says which cluster writes the repository and who opens it. Each change makes the next generation."""
+
+    generation: int
+    owner: str
+    public: bytes
+    recipients: tuple[Recipient, ...]
+    lock_days: int = 0
+
+    @property
+    def path(self) -> str:
+        return numbered("config", self.generation)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Page:
+    """Describes a file of rows. `first` and `last` are sort keys. `closed` says that it ends at a boundary."""
+
+    path: str
+    first: bytes
+    last: bytes
+    closed: bool
+    versions: int
+    object_bytes: int
+    content_root: str
+    packs: tuple[str, ...]
+    unsaved: int = 0
+    pack_bytes: tuple[int, ...] = ()
+    """So many bytes of each of its packs are needed for it. Release 1.1 does not say."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tree:
+    """All pages of one state, in order."""
+
+    pages: tuple[Page, ...] = ()
+
+    @property
+    def packs(self) -> list[str]:
+        return sorted({pack for page in self.pages for pack in page.packs})
+
+    @property
+    def merkle_root(self) -> str:
+        """The root of RFC 6962 over the paths of pages and packs, which are digests of their contents."""
+        paths = [*(page.path for page in self.pages), *self.packs]
+        level = [hashlib.sha256(b"\0" + path.encode()).digest() for path in paths] or [hashlib.sha256().digest()]
+        while len(level) > 1:
+            pairs = [level[at : at + 2] for at in range(0, len(level), 2)]
+            level = [hashlib.sha256(b"\1" + b"".join(pair)).digest() if pair[1:] else pair[0] for pair in pairs]
+        return level[0].hex()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShardPosition:
+    """Says that a backup holds the history of a shard, or with 0 of all, up to and including `position`."""
+
+    shard: int
+    position: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArchiveEnd:
+    """Says that the policy's archive under `hold` was written at least up to `stamp`."""
+
+    hold: int
+    stamp: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Manifest:
+    """One backup. `tree` and `control` are paths. `previous` is the SHA-256 of the manifest numbered one less."""
+
+    number: int
+    previous: str
+    cluster: str
+    policy: str
+    scope: Scope
+    hold: int
+    cut: Stamp
+    positions: tuple[ShardPosition, ...]
+    tree: str
+    control: str
+    versions: int
+    object_bytes: int
+    merkle_root: str
+    content_root: str
+    locked_until_unix_ms: int = 0
+    unsaved: int = 0
+    """So many of its versions lack their bytes."""
+    automatic: bool = False
+    """Nobody asked for it. It serves the archive, and takes no other backup's place in a retention."""
+    archived: tuple[ArchiveEnd, ...] = ()
+
+    @property
+    def id(self) -> str:
+        """The name that people see, such as b17."""
+        return f"b{self.number}"
+
+    @property
+    def path(self) -> str:
+        return numbered("manifests", self.number)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Stub:
+    """Stands in the chain for a manifest that was pruned. `digest` is the SHA-256 of that manifest's file."""
+
+    number: int
+    previous: str
+    digest: str
+
+    @property
+    def path(self) -> str:
+        return numbered("stubs", self.number)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Window:
+    """Every stamp from `first` to `last`, both included, can be restored."""
+
+    policy: str
+    scope: Scope
+    first: Stamp
+    last: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Gap:
+    """No stamp between `after` and `before` can be restored."""
+
+    policy: str
+    after: Stamp
+    before: Stamp
+
+
+def numbered(folder: str, number: int) -> str:
+    """Returns the path of a file that is one of a sequence."""
+    return f"{folder}/{number:010d}"
+
+
+def number_in(path: str) -> int:
+    """Returns the number in such a path, or 0 for any other path."""
+    digits = path.partition("/")[2]
+    return int(digits) if len(digits) == 10 and digits.isascii() and digits.isdigit() else 0

@@ -1,0 +1,72 @@
+"""What pruning, verifying and exporting need: which files belong to what, and whether a file is sound.
+
+`config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.retire` prunes one, and
+`archive.reach` finds holes among the segments.
+Writers leave pages, trees and packs that nothing names: that is no damage.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+from dwd.features.backup.repository.archive import read_segment
+from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.keys import RepositoryKey, verified
+from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, places_in
+from dwd.features.backup.repository.core.segments import ControlEntry, Segment, archived_at
+from dwd.features.backup.repository.core.values import Manifest
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import Repository
+
+
+async def files_of(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
+    """Returns the paths of all files that it needs, with its own last. No page is read for that."""
+    if isinstance(what, Manifest):
+        tree = await Reader(repository).tree(what)
+        return [*tree.packs, *(page.path for page in tree.pages), what.tree, what.control, what.path]
+    if isinstance(what, Segment) and what.last > what.after:
+        packs, _ = await read_segment(repository, what)
+        return [*packs, what.path]
+    return [what.path]
+
+
+async def archived(
+    repository: Repository, folder: str = "archive/", *, after: str = ""
+) -> AsyncIterator[Segment | ControlEntry]:
+    """Yields a folder of the archive in the order of its paths."""
+    async for file in repository.target.files(folder, after=after):
+        if (found := archived_at(file.path)) is not None:
+            yield found
+
+
+def follows(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
+    """Returns whether a restore from this manifest to a later stamp may need the entry."""
+    if (entry.policy, entry.hold) != (manifest.policy, manifest.hold):
+        return False
+    if isinstance(entry, ControlEntry):
+        return entry.stamp > manifest.cut
+    position = next((one.position for one in manifest.positions if one.shard == entry.shard), 0)
+    return entry.last > position or entry.watermark > manifest.cut
+
+
+async def check_file(repository: Repository, path: str) -> int:
+    """Reads a file of any kind and authenticates every byte. Returns its size. Raises Corrupt, VersionRefused."""
+    stored = await repository.target.get(path)
+    await asyncio.to_thread(check_bytes, repository.key, path, stored)
+    return len(stored)
+
+
+def check_bytes(key: RepositoryKey, path: str, stored: bytes) -> None:
+    """Raises Corrupt or VersionRefused unless the repository wrote these bytes under this path."""
+    if path.startswith(("config/", "manifests/", "stubs/")):
+        _ = verified(key.public, path, stored)
+    elif path.startswith("packs/"):
+        end = 0
+        for place in places_in(key, path, stored):
+            end = place.offset + place.length
+            _ = key.unbox(path, memoryview(stored)[place.offset : end], context=BLOB_CONTEXT + place.blob)
+        if end != len(stored):
+            raise damaged(path, "has bytes behind its end")
+    else:
+        _ = key.unseal(path, stored)

@@ -1,0 +1,262 @@
+"""Creates and opens repositories, and keeps their configuration.
+
+    repository = await open_repository(DirectoryTarget(path), read_identity(file), scratch=directory)
+    writer = await open_writer(repository, cluster)       # dwd.features.backup.repository.writer
+    view = await Reader(repository).view_at(stamp)        # dwd.features.backup.repository.reader
+
+Nothing here has to be closed.
+Whatever reads raises Corrupt or VersionRefused with `fields["file"]`, besides the errors of the target.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from dwd.base.errors import (
+    AlreadyExists,
+    Conflict,
+    Corrupt,
+    InvalidArgument,
+    NoSpace,
+    NotFound,
+    PermissionDenied,
+    SafetyRefused,
+    VersionRefused,
+)
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import KIB
+from dwd.features.backup.repository.core.damage import damaged, missing
+from dwd.features.backup.repository.core.keys import (
+    HEAD,
+    KEY_BYTES,
+    SALT_BYTES,
+    SIGNATURE_BYTES,
+    RepositoryKey,
+    body_of,
+    fingerprint_of,
+    verified,
+)
+from dwd.features.backup.repository.core.pages import decode_page
+from dwd.features.backup.repository.core.rows import Row
+from dwd.features.backup.repository.core.values import Config, Recipient, Tree, number_in, numbered
+from dwd.features.backup.repository.identities import Identity, wrap
+from dwd.features.backup.repository.index import Index
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, Target
+
+CONDEMNED = "condemned/"
+RESERVE = "reserve"
+RESERVE_BYTES = 256 * KIB
+RECIPIENTS_MAX = 64
+CONFIG_BYTES_MAX = 65536
+
+
+class Repository:
+    """An opened repository. `key.secret` is what a cluster keeps sealed in order to open it again."""
+
+    def __init__(self, target: Target, key: RepositoryKey, config: Config, scratch: Path) -> None:
+        self.target = target
+        self.key = key
+        self.config = config
+        self.scratch = scratch
+        self.fingerprint = fingerprint_of(key.public)
+        self.index = Index(target, key, scratch)
+
+    async def reload(self) -> Config:
+        """Reads the newest configuration. Raises Corrupt also if it is older than one that was seen before."""
+        known = self.config
+        found = await read_config(self.target)
+        if found.public != self.key.public:
+            raise damaged(found.path, "belongs to another repository")
+        if found.generation < known.generation:
+            raise missing(known.path)
+        self.config = found
+        return found
+
+    async def check_owner(self, cluster: str) -> None:
+        """Raises SafetyRefused unless this cluster is the one that may write now."""
+        config = await self.reload()
+        if config.owner != cluster:
+            message = f"the repository is written by cluster {config.owner}; this cluster may only read it"
+            hint = "use another location, or take the repository over if that cluster is gone"
+            raise SafetyRefused("repository.not_owner", message, hint=hint, file=config.path)
+
+    async def take_over(self, cluster: str) -> None:
+        """Makes this cluster the writer. The former one is refused from its next manifest or segment on."""
+        config = await self.reload()
+        if config.owner != cluster:
+            try:
+                await self._configure(replace(config, owner=cluster))
+            except NoSpace:  # only the owner can prune
+                await self.release_reserve()
+                await self._configure(replace(config, owner=cluster))
+
+    async def keep_reserve(self) -> None:
+        """Sets room aside for the small files of a prune or a take-over, if there is any."""
+        if not await self.target.exists(RESERVE):
+            with suppress(NoSpace, PermissionDenied):
+                _ = await self.target.put(RESERVE, [secrets.token_bytes(RESERVE_BYTES)])
+
+    async def release_reserve(self) -> None:
+        """Frees that room, if the target lets files be deleted."""
+        if await self.target.exists(RESERVE):
+            with suppress(PermissionDenied):
+                await self.target.delete(RESERVE)
+
+    async def rename_from_now(self, cluster: str) -> None:
+        """Makes the next generation, in which equal contents get other names. Raises as `check_owner`, and Conflict."""
+        await self.check_owner(cluster)
+        await self._configure(self.config)
+
+    async def add_recipient(self, recipient: str, *, escrow: bool = False) -> None:
+        """Lets one more identity open all backups, the earlier ones too."""
+        config = await self.reload()
+        others = [one for one in config.recipients if one.recipient != recipient]
+        added = Recipient(recipient=recipient, escrow=escrow, wrapped=wrap(recipient, self.key.secret))
+        await self._configure(replace(config, recipients=(*others, added)))
+
+    async def remove_recipient(self, recipient: str) -> None:
+        """Takes a recipient off the list. This revokes nothing: the key stays, and older generations still wrap it."""
+        config = await self.reload()
+        others = tuple(one for one in config.recipients if one.recipient != recipient)
+        if others == config.recipients:
+            raise NotFound("repository.no_such_recipient", "the repository has no such recipient")
+        await self._configure(replace(config, recipients=others))
+
+    async def load(self, path: str) -> bytes:
+        """Returns the content of a sealed file."""
+        return await asyncio.to_thread(self.key.unseal, path, await self.target.get(path))
+
+    async def store(self, path: str, plain: bytes) -> int:
+        """Writes a sealed file, and returns its size. A sound file of that name stays, and 0 is returned."""
+        sealed = await asyncio.to_thread(self.key.seal, path, plain, secrets.token_bytes(SALT_BYTES))
+        if len(sealed) > FILE_BYTES_MAX:
+            raise InvalidArgument("repository.too_large", f"{path} is too large", hint="back up smaller scopes")
+        if not await self.target.put(path, [sealed]):
+            try:
+                _ = await self.load(path)
+            except (Corrupt, VersionRefused):  # a new backup must not inherit the damage
+                await self.target.delete(path)
+                _ = await self.target.put(path, [sealed])
+            else:
+                return 0
+        return len(sealed)
+
+    async def condemn(self, path: str) -> None:
+        """Marks a pack or a page, so that no later backup builds on it. Readers still use what is sound in it."""
+        if path.startswith(("packs/", "pages/")):
+            _ = await self.store(CONDEMNED + path, b"")
+
+    async def condemned(self) -> set[str]:
+        return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
+
+    async def tree(self, path: str) -> Tree:
+        """Returns a stored tree. The empty path names the empty tree."""
+        return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
+
+    async def rows(self, page: str) -> list[Row]:
+        return await asyncio.to_thread(decode_page, await self.load(page))
+
+    async def _configure(self, changed: Config) -> None:
+        config = replace(changed, generation=changed.generation + 1)
+        if not await _put_config(self.target, self.key, config):
+            raise Conflict("repository.changed", f"somebody else wrote {config.path} meanwhile", hint="try again")
+        self.config = config
+
+
+async def create_repository(
+    target: Target,
+    *,
+    cluster: str,
+    recipients: Sequence[str],
+    scratch: Path,
+    escrow: Sequence[str] = (),
+    secret: bytes = b"",
+    lock_days: int = 0,
+) -> Repository:
+    """Makes a repository in an empty place. Raises AlreadyExists, InvalidArgument.
+
+    `secret` is its key of 32 random bytes, for a caller who stores that first. With `lock_days`, the target is told to
+    keep all that a backup needs for so long.
+    """
+    key = RepositoryKey(secret or secrets.token_bytes(KEY_BYTES))
+    wrapped = tuple(
+        Recipient(recipient=one, escrow=one in escrow, wrapped=wrap(one, key.secret))
+        for one in dict.fromkeys([*recipients, *escrow])
+    )
+    config = Config(generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days)
+    hint = "choose an empty place, or open the repository there with one of its identities"
+    taken = AlreadyExists("repository.exists", "the location is not empty", hint=hint)
+    async for file in target.files():
+        if not file.path.startswith("partial/"):
+            raise taken
+    await _check_fit(target, lock_days)
+    if not await _put_config(target, key, config):
+        raise taken
+    return Repository(target, key, config, scratch)
+
+
+async def open_repository(target: Target, key: Identity | bytes, *, scratch: Path, fingerprint: str = "") -> Repository:
+    """Opens a repository with an identity or with its secret. Raises NotFound, PermissionDenied, Corrupt.
+
+    Whoever can write the target can put another repository there for the same recipients. A `fingerprint`, a pin in
+    the identity, or opening by the secret shows that.
+    """
+    config = await read_config(target)
+    found, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
+    if fingerprint not in {"", found} or (pins and found not in pins):
+        message = f"{config.path} has the fingerprint {found}, which is not the pinned one"
+        hint = "check the location; if it is right, somebody replaced the repository"
+        raise Corrupt("repository.wrong_fingerprint", message, hint=hint, file=config.path)
+    # A drill hands the repository's own secret to its scratch cluster in the form of an identity.
+    tried = (
+        (*(key.unwrap(one.wrapped) for one in config.recipients), key.secret) if isinstance(key, Identity) else (key,)
+    )
+    for secret in tried:
+        if secret is not None and (opened := RepositoryKey(secret)).public == config.public:
+            return Repository(target, opened, config, scratch)
+    hint = "use the identity of one of: " + ", ".join(one.recipient for one in config.recipients)
+    raise PermissionDenied("repository.wrong_key", f"this key does not open {config.path}", hint=hint, file=config.path)
+
+
+async def read_config(target: Target) -> Config:
+    """Returns the newest configuration, which needs no key. Raises NotFound, Corrupt, VersionRefused."""
+    generation = max([number_in(file.path) async for file in target.files("config/")], default=0)
+    while await target.exists(numbered("config", generation + 1)):
+        generation += 1
+    path = numbered("config", generation or 1)
+    if not generation:
+        hint = "check the location; a directory must be mounted on every node"
+        raise NotFound("repository.none", f"there is no repository here: {path} is missing", hint=hint, file=path)
+    stored = await target.get(path, 0, CONFIG_BYTES_MAX)
+    try:
+        config = from_json(Config, bytes(body_of(path, stored)[:-SIGNATURE_BYTES]))
+    except Corrupt:
+        raise damaged(path) from None
+    _ = verified(config.public, path, stored)
+    return config
+
+
+async def _check_fit(target: Target, lock_days: int) -> None:
+    if lock_days and not await target.can_retain():
+        hint = "use a bucket that was made with object lock, or ask for no lock"
+        raise InvalidArgument("repository.no_lock", "this target cannot lock its files", hint=hint)
+    probe = f"partial/{secrets.token_hex(16)}"
+    _ = await target.put(probe, [HEAD])
+    overwrites = await target.put(probe, [HEAD])
+    with suppress(PermissionDenied):  # a key that may not delete is good enough for backups
+        await target.delete(probe)
+    if overwrites:
+        hint = "use a server that honours If-None-Match on PUT"
+        raise InvalidArgument("repository.overwrites", "this target replaces files that it must keep", hint=hint)
+
+
+async def _put_config(target: Target, key: RepositoryKey, config: Config) -> bool:
+    if not 0 < len(config.recipients) <= RECIPIENTS_MAX:
+        raise InvalidArgument("repository.recipients", f"a repository has 1 to {RECIPIENTS_MAX} recipients")
+    signed = key.sign(config.path, HEAD + to_json(config))
+    return await target.put(config.path, [signed]) or await target.get(config.path) == signed

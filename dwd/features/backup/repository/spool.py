@@ -1,0 +1,114 @@
+"""Tables that may outgrow memory. They lie in files without names, so nothing is left behind, even by a crash."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import tempfile
+import threading
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from pathlib import Path
+from typing import LiteralString, TypeVar
+
+import apsw
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from dwd.base.crypto_policy import SYMMETRIC_KEY_BYTES
+from dwd.base.errors import StorageFailed
+from dwd.base.units import MIB
+from dwd.features.backup.repository.core.rows import Row
+from dwd.runtime.system_errors import translated
+
+BATCH_BYTES = 2 * MIB
+END = b"\xff"
+"""This is greater than every sort key."""
+
+A = TypeVar("A")
+
+
+class ScratchDatabase:
+    """A database that is made when first used, and gone when its last user is. After a failure it begins empty."""
+
+    def __init__(self, directory: Path, schema: LiteralString) -> None:
+        self._directory = directory
+        self._schema = schema
+        self._lock = threading.Lock()
+        self._connection: apsw.Connection | None = None
+
+    async def run(self, work: Callable[[apsw.Connection], A]) -> A:
+        """Does the work in a thread. Raises StorageFailed, Busy."""
+        return await asyncio.to_thread(self._run, work)
+
+    def _run(self, work: Callable[[apsw.Connection], A]) -> A:
+        with self._lock:
+            connection, self._connection = self._connection, None
+            try:
+                connection = self._open() if connection is None else connection
+                _ = connection.execute("BEGIN")
+                found = work(connection)
+                _ = connection.execute("COMMIT")
+            except OSError as error:
+                raise translated(error, f"writing in {self._directory}") from error
+            except apsw.Error as error:
+                message = f"a scratch table in {self._directory} failed: {error}"
+                raise StorageFailed("repository.scratch", message, hint="make room there and try again") from error
+            self._connection = connection
+            return found
+
+    def _open(self) -> apsw.Connection:
+        self._directory.mkdir(parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile(dir=self._directory) as file:
+            connection = apsw.Connection(file.name)
+            pragmas = "PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF; PRAGMA locking_mode=EXCLUSIVE;"
+            _ = connection.execute("PRAGMA page_size=32768;" + pragmas + self._schema).fetchall()
+        return connection
+
+
+class Spool:
+    """Sorts changed rows, and keeps the newest of each. They are encrypted with a key that only memory holds."""
+
+    def __init__(self, directory: Path) -> None:
+        self._database = ScratchDatabase(directory, "CREATE TABLE rows (key BLOB PRIMARY KEY, stamp INT, row BLOB)")
+        self._cipher = AESGCM(AESGCM.generate_key(8 * SYMMETRIC_KEY_BYTES))
+        self._nonces = itertools.count()
+        self._used: apsw.Connection | None = None
+
+    async def put(self, rows: Iterable[tuple[int, Row]]) -> None:
+        """Takes rows with their stamps, and iterates over them in a thread. Among equal stamps the later row wins."""
+        statement = "INSERT INTO rows VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET stamp=?2, row=?3 WHERE stamp<=?2"
+        values = ((key, stamp, self._sealed(row)) for stamp, (key, row) in rows)
+        _ = await self._database.run(lambda db: self._same(db).executemany(statement, values).fetchall())
+
+    async def batch(self, after: bytes, last: bytes = END) -> list[Row]:
+        """Returns the next rows behind `after` and up to `last`, about BATCH_BYTES at most."""
+
+        def read(db: apsw.Connection) -> list[Row]:
+            found, held = [], 0
+            statement = "SELECT key, row FROM rows WHERE key>? AND key<=? ORDER BY key"
+            with closing(self._same(db).execute(statement, (after, last))) as cursor:
+                for key, row in cursor:
+                    found.append((key, self._cipher.decrypt(row[:12], row[12:], None)))
+                    held += len(key) + len(row)
+                    if held >= BATCH_BYTES:
+                        break
+            return found
+
+        return [] if self._used is None else await self._database.run(read)
+
+    async def next_key(self, after: bytes) -> bytes:
+        """Returns the first sort key behind `after`, or END."""
+        if self._used is None:
+            return END
+        statement = "SELECT min(key) FROM rows WHERE key>?"
+        return await self._database.run(lambda db: self._same(db).execute(statement, (after,)).get) or END
+
+    def _sealed(self, row: bytes) -> bytes:
+        nonce = next(self._nonces).to_bytes(12)
+        return nonce + self._cipher.encrypt(nonce, row, None)
+
+    def _same(self, db: apsw.Connection) -> apsw.Connection:
+        if self._used is not None and self._used is not db:
+            raise StorageFailed("repository.scratch", "an earlier failure lost a scratch table", hint="try again")
+        self._used = db
+        return db

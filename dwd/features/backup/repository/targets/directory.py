@@ -1,0 +1,181 @@
+"""A target in a directory.
+
+A file is written in `partial/`, synced, and then linked to its name, which fails if the name is taken. What a crash
+leaves in `partial/` is listed as any file is, so that a prune finds it.
+
+Hazard: a share that was unmounted looks like an empty directory. So once a configuration was read here, a call counts
+only if the folder `config` is there before and after it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+import os
+import secrets
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
+from dwd.features.backup.repository.core.damage import missing
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
+from dwd.runtime import portable
+from dwd.runtime.system_errors import translated
+
+CALL_SECONDS = 120.0
+NAMES_AT_ONCE = 50_000
+FILES_AT_ONCE = 500
+
+A = TypeVar("A")
+
+
+class DirectoryTarget:
+    """Implements `Target`. The first put makes the directory."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self._opened = False
+
+    async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
+        return await self._call("writing", path, lambda file: _create(file, pieces, self.root / "partial"))
+
+    async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
+        def read(file: Path) -> bytes:
+            try:
+                with file.open("rb") as stream:
+                    left = os.fstat(stream.fileno()).st_size - stream.seek(offset)
+                    return stream.read(max(0, min(length, left)))
+            except FileNotFoundError:
+                raise missing(path) from None
+
+        stored = await self._call("reading", path, read)
+        self._opened |= path.startswith("config/")
+        return stored
+
+    async def exists(self, path: str) -> bool:
+        return await self._call("finding", path, portable.is_file)
+
+    async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
+        done = ""
+        while True:
+            paths = await self._paths(folder, after, done)
+            for at in range(0, len(paths), FILES_AT_ONCE):
+                for found in await self._described(folder, paths[at : at + FILES_AT_ONCE]):
+                    if found.path.endswith("/"):
+                        async for below in self.files(found.path, after=after):
+                            yield below
+                    else:
+                        yield found
+            if len(paths) < NAMES_AT_ONCE:
+                return
+            done = paths[-1]
+
+    async def delete(self, path: str) -> None:
+        def remove(file: Path) -> None:
+            with suppress(FileNotFoundError):
+                file.unlink()
+                _sync(file.parent)
+
+        await self._call("deleting", path, remove)
+
+    async def can_retain(self) -> bool:
+        return False
+
+    async def retain(self, path: str, until_unix_ms: int) -> None:  # noqa: ARG002 - no time can be promised
+        raise _no_lock(path)
+
+    async def hold(self, path: str, *, held: bool) -> None:  # noqa: ARG002 - neither can be done
+        raise _no_lock(path)
+
+    async def _paths(self, folder: str, after: str, done: str) -> list[str]:
+        """Returns the folder's next entries behind `done`. Those of folders end with a slash."""
+
+        def wanted(path: str) -> bool:
+            leads_on = path > after or (path.endswith("/") and after.startswith(path))
+            return leads_on and path > done and path != "lost+found/"
+
+        def scan(directory: Path) -> list[str]:
+            try:
+                with os.scandir(directory) as entries:
+                    paths = (folder + one.name + "/" * one.is_dir(follow_symlinks=False) for one in entries)
+                    return heapq.nsmallest(NAMES_AT_ONCE, filter(wanted, paths))
+            except FileNotFoundError:
+                return []
+
+        return await self._call("listing", folder, scan)
+
+    async def _described(self, folder: str, paths: list[str]) -> list[StoredFile]:
+        def describe(_: Path) -> list[StoredFile]:
+            found = []
+            for path in paths:
+                with suppress(FileNotFoundError):
+                    facts = (self.root / path).stat()
+                    found.append(StoredFile(path=path, size=facts.st_size, modified_unix_ms=int(facts.st_mtime * 1000)))
+            return found
+
+        return await self._call("listing", folder, describe)
+
+    async def _call(self, doing: str, path: str, work: Callable[[Path], A]) -> A:
+        if path.startswith("/") or ".." in path.split("/"):
+            raise InvalidArgument("repository.bad_path", f"{path[:200]!r} leads out of the repository")
+        file = self.root / path
+        try:
+            async with asyncio.timeout(CALL_SECONDS):
+                return await asyncio.to_thread(self._while_mounted, work, file)
+        except TimeoutError:
+            raise OutcomeUnknown("repository.timeout", f"{doing} {file} hangs", hint="check its mount") from None
+        except OSError as error:
+            failure = translated(error, f"{doing} {file}")
+            failure.fields["file"] = path
+            raise failure from error
+
+    def _while_mounted(self, work: Callable[[Path], A], file: Path) -> A:
+        self._require_mounted()
+        try:
+            return work(file)
+        finally:
+            self._require_mounted()
+
+    def _require_mounted(self) -> None:
+        if self._opened and not portable.is_dir(self.root / "config"):
+            raise Unavailable("repository.unmounted", f"the repository has left {self.root}", hint="mount it again")
+
+
+def _no_lock(path: str) -> InvalidArgument:
+    hint = "use a bucket with object lock"
+    return InvalidArgument("repository.no_lock", "a directory cannot lock its files", hint=hint, file=path)
+
+
+def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
+    _make(partial)
+    _make(file.parent)
+    draft, created = partial / secrets.token_hex(16), False
+    try:
+        with draft.open("xb") as stream:
+            stream.writelines(pieces)
+            stream.flush()
+            os.fsync(stream.fileno())
+        with suppress(FileExistsError):
+            portable.publish(draft, file)
+            created = True
+    finally:
+        draft.unlink(missing_ok=True)
+    _sync(file.parent)  # also if the file existed: its writer may have died before this step
+    return created
+
+
+def _make(directory: Path) -> None:
+    if not portable.is_dir(directory):
+        _make(directory.parent)
+        directory.mkdir(exist_ok=True)
+        _sync(directory.parent)
+
+
+def _sync(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,59 @@
+"""Opens a target by its location where there is no cluster to ask."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from dwd.base.aws_profile import DEFAULT_PROFILE, keys_in_environment
+from dwd.base.errors import InvalidArgument, NotFound, Unauthenticated
+from dwd.base.user_files import read_keys
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.features.backup.repository.targets.port import Target
+from dwd.features.backup.repository.targets.s3 import S3Target
+from dwd.net.http.tls import client_context
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import AWS_REGION, ServerAddress, check_endpoint
+from dwd.objects.s3client.credentials import HostCredentials, host_keys
+from dwd.objects.s3client.probe import MemoryFeatures
+from dwd.objects.s3client.server import Server
+from dwd.runtime.clock import SystemClock, SystemRng
+
+
+@asynccontextmanager
+async def open_target(location: str) -> AsyncIterator[Target]:
+    """Opens a directory, or `s3://bucket/prefix` as AWS's tools do. Raises InvalidArgument, Unauthenticated."""
+    if ":" not in location.partition("/")[0] and location:
+        yield DirectoryTarget(Path(location))
+        return
+    bucket, _, prefix = location.removeprefix("s3://").partition("/")
+    if not bucket or ":" in bucket or "@" in bucket:
+        hint = "without a cluster, write /a/directory, or s3://bucket/prefix and set AWS_ENDPOINT_URL"
+        raise InvalidArgument("repository.bad_location", "this is no location of a repository", hint=hint)
+    profile, place, authority = await asyncio.to_thread(of_this_host)
+    clock = SystemClock()
+    async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
+        yield S3Target(HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures()), prefix)
+
+
+def of_this_host() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
+    """Returns the profile, the server and the authority that the AWS settings of this machine name."""
+    said = os.environ.get
+    profile = "" if keys_in_environment(os.environ) else said("AWS_PROFILE") or DEFAULT_PROFILE
+    try:
+        keys = host_keys(profile)
+        authority = (
+            client_context(read_keys(Path(bundle), required=True)) if (bundle := said("AWS_CA_BUNDLE")) else None
+        )
+    except NotFound as error:
+        hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+        raise Unauthenticated("remote.no_keys", f"no keys for S3 were found: {error.message}", hint=hint) from error
+    except OSError as error:
+        raise InvalidArgument("remote.certificate", f"AWS_CA_BUNDLE cannot be read: {error.strerror}") from error
+    endpoint = said("AWS_ENDPOINT_URL_S3") or said("AWS_ENDPOINT_URL") or keys.endpoint
+    region = said("AWS_REGION") or said("AWS_DEFAULT_REGION") or keys.region or AWS_REGION
+    return profile, ServerAddress(endpoint=endpoint and check_endpoint(endpoint), region=region), authority

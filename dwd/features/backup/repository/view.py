@@ -1,0 +1,137 @@
+"""The state of a scope at one stamp: the pages of a manifest, with the archived changes over them."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from collections.abc import AsyncIterator
+
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Corrupt, DwError
+from dwd.base.ids import Stamp
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, VersionName
+from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
+from dwd.features.backup.repository.core.damage import damaged
+from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
+from dwd.features.backup.repository.core.rows import Row, decode_row, sort_key, sort_prefix
+from dwd.features.backup.repository.core.values import Manifest, Page, Tree
+from dwd.features.backup.repository.merge import merged
+from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.spool import END, Spool
+
+PAGES_KEPT_MAX = 4
+EVERYTHING = Scope()
+
+
+class View:
+    """Answers for one state, to several tasks at once. `Reader` makes it. Nothing has to be closed.
+
+    `control_paths` are the file of control at the stamp, and the next one that was archived, if there is one.
+    """
+
+    def __init__(
+        self,
+        repository: Repository,
+        manifest: Manifest,
+        *,
+        stamp: Stamp,
+        tree: Tree,
+        changes: Spool,
+        packs: set[str],
+        control_paths: list[str],
+    ) -> None:
+        self.manifest = manifest
+        self.stamp = stamp
+        self._repository = repository
+        self._pages = tree.pages
+        self._changes = changes
+        self._packs = packs
+        self._control_paths = control_paths
+        self._kept: dict[str, list[Row]] = {}
+        self._learning = asyncio.Lock()
+
+    async def control(self) -> bytes:
+        """Returns the newest control that was saved at or before the stamp."""
+        return await self._repository.load(self._control_paths[0])
+
+    async def next_control(self) -> bytes | None:
+        """Returns the first control archived after the stamp. It knows the buckets that were made just before."""
+        return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
+
+    async def versions(
+        self, scope: Scope = EVERYTHING, *, after: VersionName | None = None
+    ) -> AsyncIterator[SavedVersion]:
+        """Yields the versions in a scope in the order of their names, beginning behind `after`."""
+        start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
+        async for batch in self._batches(max(start, b"" if after is None else sort_key(after)), start + END):
+            for version in batch:
+                if scope.covers(version.name.bucket, version.name.key):
+                    yield version
+
+    async def versions_of(self, bucket: str, key: str) -> AsyncIterator[SavedVersion]:
+        """Yields the versions of one key in the order of their names."""
+        start = sort_prefix(bucket, key) + b"\0\0"
+        async for batch in self._batches(start, start + END * 8):
+            for version in batch:
+                yield version
+
+    async def content_root(self) -> str:
+        """Computes the root from the rows. At the cut of a manifest it equals the manifest's."""
+        root = EMPTY_ROOT
+        async for batch in self._batches(b"", END):
+            root = await asyncio.to_thread(content_root, batch, root)
+        return root
+
+    async def block(self, block: SavedBlock) -> bytes:
+        """Returns the bytes of a block as the cluster stored them, from any pack that has them whole."""
+        index = self._repository.index
+        failed: dict[str, DwError] = {}
+        if (data := await self._from_known(block, failed)) is not None:
+            return data
+        unreadable: list[DwError] = []
+        nearby = {pack for page in self._pages if page.path in self._kept for pack in page.packs}
+        for packs in (nearby, self._packs):
+            async with self._learning:
+                unreadable += await index.learn(packs)
+            if (data := await self._from_known(block, failed)) is not None:
+                return data
+        await index.refresh()
+        if (data := await self._from_known(block, failed)) is not None:
+            return data
+        nowhere = damaged(self.manifest.path, f"names the blob {block.blob.hex()}, which no pack holds")
+        raise next(iter([*failed.values(), *unreadable]), nowhere)
+
+    async def _from_known(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
+        for place in await self._repository.index.find([block.blob]):
+            if place.pack not in failed:
+                try:
+                    box = await self._repository.target.get(place.pack, place.offset, place.length)
+                    return await asyncio.to_thread(self._opened, place, box, block)
+                except Corrupt as error:
+                    failed[place.pack] = error
+        return None
+
+    def _opened(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
+        data = self._repository.key.unbox(place.pack, box, context=BLOB_CONTEXT + block.blob)
+        if (len(data), crc32c(data)) != (block.length, block.crc32c):
+            raise damaged(place.pack, f"holds other bytes for the blob {block.blob.hex()} than its version says")
+        return data
+
+    async def _batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
+        at = bisect_right(self._pages, after, key=lambda page: page.last)
+        while after < last:
+            page = self._pages[at] if at < len(self._pages) and self._pages[at].first <= last else None
+            rows, end = ([], last) if page is None else (await self._rows(page), min(last, page.last))
+            async for batch in merged(rows, self._changes, after, end):
+                yield await asyncio.to_thread(_decoded, batch)
+            after, at = end, at + 1
+
+    async def _rows(self, page: Page) -> list[Row]:
+        rows = self._kept[page.path] = self._kept.pop(page.path, []) or await self._repository.rows(page.path)
+        if len(self._kept) > PAGES_KEPT_MAX:
+            del self._kept[next(iter(self._kept))]
+        return rows
+
+
+def _decoded(rows: list[Row]) -> list[SavedVersion]:
+    return [decode_row(*row) for row in rows]

@@ -1,0 +1,293 @@
+"""Writes backups and the archive.
+
+    writer = await open_writer(repository, cluster)
+    for blob in await writer.blobs.lacking(names):
+        await writer.blobs.put(blob, data)
+    draft = writer.draft(tree)            # "" for a base, `manifest.tree`, or what `save` returned before a crash
+    await draft.add(versions)             # or draft.apply(changes)
+    tree = await draft.save()             # a short path, for the cursor of a job
+    manifest = await writer.commit(tree, policy=..., ...)
+
+Invariant: a file is written only after all files that it names are durable.
+Hazard: a prune must not run while a writer or an uncommitted tree is in use. Open a new writer after each prune.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+
+from dwd.base.errors import Busy, InvalidArgument
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.json_form import to_json
+from dwd.base.units import DAY_MS
+from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
+from dwd.features.backup.repository.blobs import BlobWriter
+from dwd.features.backup.repository.chain import append
+from dwd.features.backup.repository.core.content_root import content_root, sum_of_roots
+from dwd.features.backup.repository.core.damage import damaged, missing
+from dwd.features.backup.repository.core.pages import PAGE_BYTES, cut_pages, encode_page
+from dwd.features.backup.repository.core.rows import Row, decode_row, encode_row, sort_key
+from dwd.features.backup.repository.core.segments import (
+    ControlEntry,
+    Segment,
+    archived_at,
+    control_folder,
+    encode_segment,
+    hold_folder,
+)
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered
+from dwd.features.backup.repository.merge import merged
+from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.spool import END, Spool
+from dwd.runtime.concurrency import for_each_concurrent
+
+CALLS_AT_ONCE = 8
+ANNOUNCED_PACKS_MAX = 2
+"""More packs than this are announced by a file in `partial/`, which lists them as the head of a segment does."""
+Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
+"""Takes the path of a segment that is about to be written, and the files that prunes must spare for it."""
+
+
+async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
+    """Returns a writer. Raises SafetyRefused for a cluster that does not own the repository.
+
+    Without `refresh` it does not list the packs first. That suits an archiver; it may store a blob a second time.
+    """
+    await repository.check_owner(cluster)
+    return Writer(repository, cluster, BlobWriter(repository, refresh=refresh))
+
+
+class Writer:
+    """Writes for one run, or for one turn of an archiver. Many may work at once, on many nodes."""
+
+    def __init__(self, repository: Repository, cluster: str, blobs: BlobWriter) -> None:
+        self.repository = repository
+        self.blobs = blobs
+        self._cluster = cluster
+        self._generation = repository.config.generation
+        self._sealed_bytes = 0
+        self._controls: dict[tuple[str, int], Stamp] = {}
+
+    @property
+    def written_bytes(self) -> int:
+        return self._sealed_bytes + self.blobs.written_bytes
+
+    def draft(self, tree: str = "", *, page_bytes: int = PAGE_BYTES) -> Draft:
+        return Draft(self, tree, page_bytes)
+
+    async def commit(
+        self,
+        tree: str,
+        *,
+        policy: str,
+        scope: Scope,
+        hold: int,
+        cut: Stamp,
+        positions: Mapping[int, int],
+        control: bytes,
+        newest: int = 0,
+        automatic: bool = False,
+        archived: tuple[ArchiveEnd, ...] = (),
+    ) -> Manifest:
+        """Makes a backup of a saved tree. It can be repeated. Raises Corrupt if a file is missing or condemned.
+
+        `positions` names every stream, with the last position of its history that the tree holds.
+        `newest` is a number that is known to have been written. It is not used again, so that its loss still shows.
+        """
+        _ = hold_folder(policy, hold)
+        tree = tree or await self.draft().save()
+        state = await self.repository.tree(tree)
+        pages, packs = [page.path for page in state.pages], state.packs
+        await self._check_present("pages/", pages)
+        await self._check_present("packs/", packs)
+        for path in (await self.repository.condemned()).intersection([*pages, *packs]):
+            if path.startswith("packs/"):
+                raise damaged(path, "was found damaged by a verification")
+            _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
+        await self.repository.check_owner(self._cluster)
+        draft = Manifest(
+            number=0,
+            previous="",
+            cluster=self._cluster,
+            policy=policy,
+            scope=scope,
+            hold=hold,
+            cut=cut,
+            positions=tuple(ShardPosition(shard=shard, position=at) for shard, at in sorted(positions.items())),
+            tree=tree,
+            control=await self.store("control", control),
+            versions=sum(page.versions for page in state.pages),
+            object_bytes=sum(page.object_bytes for page in state.pages),
+            merkle_root=await asyncio.to_thread(lambda: state.merkle_root),
+            content_root=sum_of_roots(page.content_root for page in state.pages),
+            locked_until_unix_ms=self._locked_until(cut),
+            unsaved=sum(page.unsaved for page in state.pages),
+            automatic=automatic,
+            archived=archived,
+        )
+        await self._retain([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
+        manifest = await append(self.repository, draft, newest)
+        await self._retain([manifest.path], cut)
+        return manifest
+
+    async def ship(self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None) -> None:
+        """Archives changes, in the order of the history, after their blobs were put. It can be repeated."""
+        if segment.last < segment.after or (changes and segment.last == segment.after):
+            raise InvalidArgument("repository.bad_segment", f"the positions of {segment.path} do not rise")
+        await self.blobs.flush()
+        packs = await self.blobs.packs_of(_blobs_of(one.after for one in changes if one.after is not None))
+        control = self._controls.get((segment.policy, segment.hold), Stamp(0))
+        plain = await asyncio.to_thread(encode_segment, packs, control, changes)
+        if announce and len(packs) > ANNOUNCED_PACKS_MAX:
+            await announce(segment.path, (await self.store("partial", encode_segment(packs, control, ())),))
+        elif announce and packs:
+            await announce(segment.path, packs)
+        await self._check_still_owner()
+        for pack in packs if self.repository.config.generation != self._generation else ():
+            if not await self.blobs.is_usable(pack):
+                raise Busy("repository.pruned_meanwhile", f"{pack} was pruned meanwhile", hint="try again")
+        await self._store_at(segment.path, plain)
+        await self._retain([segment.path, *packs], max([segment.watermark, *(one.stamp for one in changes)]))
+
+    async def ship_control(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
+        """Archives control as it is from `stamp` on. This writer's next segments name it, so that its loss shows."""
+        previous = Stamp(0)
+        async for file in self.repository.target.files(control_folder(policy, hold)):
+            if isinstance(found := archived_at(file.path), ControlEntry) and found.stamp < stamp:
+                previous = found.stamp
+        path = ControlEntry(policy=policy, hold=hold, stamp=stamp, previous=previous).path
+        await self._check_still_owner()
+        await self._store_at(path, control)
+        self._controls[policy, hold] = stamp
+        await self._retain([path], stamp)
+
+    async def store(self, folder: str, plain: bytes) -> str:
+        """Writes a file that is named by its content and the configuration's generation, and returns its path."""
+        generation = self.repository.config.generation
+        named = plain if generation == 1 else generation.to_bytes(8) + plain
+        path = f"{folder}/{await asyncio.to_thread(self.repository.key.name_of, named)}"
+        await self._store_at(path, plain)
+        return path
+
+    async def _store_at(self, path: str, plain: bytes) -> None:
+        written = await self.repository.store(path, plain)
+        self._sealed_bytes += written
+
+    async def _check_still_owner(self) -> None:
+        known, target = self.repository.config, self.repository.target
+        if known.owner != self._cluster or await target.exists(numbered("config", known.generation + 1)):
+            await self.repository.check_owner(self._cluster)
+
+    async def _check_present(self, folder: str, paths: list[str]) -> None:
+        unseen = set(paths)
+        async for file in self.repository.target.files(folder):
+            unseen.discard(file.path)
+        for path in sorted(unseen):
+            if not await self.repository.target.exists(path):
+                raise missing(path)
+
+    def _locked_until(self, stamp: Stamp) -> int:
+        days = self.repository.config.lock_days
+        return stamp_ms(stamp) + days * DAY_MS if days else 0
+
+    async def _retain(self, paths: list[str], stamp: Stamp) -> None:
+        if until := self._locked_until(stamp):
+            await for_each_concurrent(
+                paths, lambda path: self.repository.target.retain(path, until), at_once=CALLS_AT_ONCE
+            )
+
+
+class Draft:
+    """A tree with changes that wait in a scratch file. They may come in any order of names.
+
+    Each `save` rewrites the pages that were touched. So save a scan often only if it goes in the order of names.
+    """
+
+    def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
+        self._writer = writer
+        self._repository = writer.repository
+        self._tree = tree
+        self._page_bytes = page_bytes
+        self._changes = Spool(self._repository.scratch)
+
+    async def add(self, versions: Sequence[SavedVersion]) -> None:
+        """Takes versions of a scan. Any change in the same `save` wins over them."""
+        await self._changes.put((0, (sort_key(one.name), encode_row(one))) for one in versions)
+
+    async def apply(self, changes: Sequence[SavedChange]) -> None:
+        """Takes changes. Those of one version must come in the order of the history."""
+        await self._changes.put((one.stamp, (sort_key(one.name), encode_row(one.after))) for one in changes)
+
+    async def apply_rows(self, rows: Sequence[tuple[Stamp, Row]]) -> None:
+        """Takes changes as a segment holds them."""
+        await self._changes.put(rows)
+
+    async def save(self) -> str:
+        """Makes the writer's blobs and all that was taken durable. Returns the path of the new tree."""
+        await self._writer.blobs.flush()
+        if not self._tree or await self._changes.next_key(b"") != END:
+            old = await self._repository.tree(self._tree)
+            self._writer.blobs.prefer(old.packs)
+            pages = await self._rewritten(old.pages)
+            self._tree = await self._writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
+            self._changes = Spool(self._repository.scratch)
+        return self._tree
+
+    async def _rewritten(self, old: Sequence[Page]) -> list[Page]:
+        pages: list[Page] = []
+        rest: list[Row] = []
+        waiting: list[Sequence[Row]] = []
+        after, changed = b"", await self._changes.next_key(b"")
+        for page in (*old, None):
+            last = END if page is None else page.last
+            if page is not None and not rest and changed > last and (page.closed or changed == END):
+                pages.append(page)
+            else:
+                rows = [] if page is None else await self._repository.rows(page.path)
+                async for batch in merged(rows, self._changes, after, last):
+                    closed, rest = await asyncio.to_thread(cut_pages, rest + batch, self._page_bytes)
+                    waiting += closed
+                    if len(waiting) >= CALLS_AT_ONCE:
+                        pages += await self._all_written(waiting)
+                        waiting = []
+                changed = await self._changes.next_key(last)
+            after = last
+        pages = sorted(pages + await self._all_written(waiting), key=lambda page: page.first)
+        return [*pages, await self._written(rest, closed=False)] if rest else pages
+
+    async def _all_written(self, waiting: list[Sequence[Row]]) -> list[Page]:
+        """Writes closed pages side by side, so that they share the wait for the target."""
+        pages = []
+
+        async def write(rows: Sequence[Row]) -> None:
+            pages.append(await self._written(rows, closed=True))
+
+        await for_each_concurrent(waiting, write, at_once=CALLS_AT_ONCE)
+        return pages
+
+    async def _written(self, rows: Sequence[Row], *, closed: bool) -> Page:
+        page, blobs, plain = await asyncio.to_thread(_described, rows, closed=closed)
+        held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
+        return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)
+
+
+def _described(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:
+    versions = [decode_row(*row) for row in rows]
+    page = Page(
+        path="",
+        first=rows[0][0],
+        last=rows[-1][0],
+        closed=closed,
+        versions=len(rows),
+        object_bytes=sum(one.content.size for one in versions),
+        content_root=content_root(versions),
+        packs=(),
+        unsaved=sum(one.unsaved for one in versions),
+    )
+    return page, _blobs_of(versions), encode_page(rows)
+
+
+def _blobs_of(versions: Iterable[SavedVersion]) -> set[bytes]:
+    return {block.blob for version in versions for block in version.blocks}

@@ -1,0 +1,195 @@
+"""Remembers restores that have not finished, so that starting one again revives nothing that clients deleted.
+
+A job's own change tracker ends with the job. All attempts at one restore share a second one, which notes only
+deletions. It ends when that restore finishes, or KEPT_DAYS after the last attempt.
+
+Invariant: the first attempt is marked as `untracked` before that tracker is closed early, so nobody relies on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
+from dwd.base.units import DAY_MS
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, parse_spec
+from dwd.features.backup.restore.core.spec import KIND as JOB_KIND
+from dwd.features.backup.restore.history import Earlier, restorations
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.shard.restore.commands import CloseVigil, InspectVersions, OpenVigil
+from dwd.meta.core.shard.restore.trackers import DELETIONS_ONLY
+from dwd.meta.records import Records, numbered
+from dwd.runtime.worker import Progress
+
+KIND = ATTEMPT_KIND
+VERSION = 19
+KEPT_DAYS = 7
+SETTLE_MS = 60_000
+"""By so long after its job has ended, nobody opens a tracker any more."""
+RESTORES_MAX = 8
+DELETIONS_MAX = 100_000
+"""A shard keeps so many deletions for each of so many restores that no job is working on."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Attempt:
+    """It is recorded before its tracker opens, and removed after that has closed."""
+
+    job: JobId
+    arguments: Mapping[str, str]
+    created: Stamp
+    tracker: JobId
+    swept: bool = False
+    """The job is over, and the notes of its own tracker are gone."""
+    untracked: str = ""
+    """Why the deletions are no longer known."""
+
+
+def shards_of(parts: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
+    """Returns the shards that a restore writes to."""
+    return parts.meta.holders(spec.target.bucket) if spec.target.bucket else parts.meta.shards()
+
+
+async def begin(parts: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
+    """Has the shards note what clients change from now on. It can be repeated. Raises as `unfinished` does."""
+    spec, trackers = parse_spec(arguments), [job]
+    if parts.meta.version(CONTROL_GROUP) >= VERSION:
+        created = (await parts.jobs().get(job, deadline=parts.deadline())).created
+        shared = (await unfinished(parts, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
+        new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
+        trackers.append((await _attempts(parts).update(numbered(job), lambda old: old or new, fence=fence)).tracker)
+    for tracker in trackers:
+        command = OpenVigil(job=tracker, bucket=spec.target.bucket, prefix=spec.target.prefix)
+        for group in shards_of(parts, spec):
+            await parts.meta.shard(group, command, deadline=parts.deadline(), fence=fence)
+
+
+async def like(parts: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
+    """Returns the attempts at the same restore whose jobs are over, oldest first."""
+    if parts.meta.version(CONTROL_GROUP) < VERSION:
+        return []
+    earlier = [kept.value async for kept in _attempts(parts).each() if not before or kept.value.job < before]
+    return [one for one in earlier if _is_over(parts, one) and parse_spec(one.arguments).is_like(spec)]
+
+
+async def unfinished(parts: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
+    """Returns the failed or cancelled attempts that a restore goes on from. Raises SafetyRefused restore.untracked."""
+    found = Earlier()
+    for attempt in () if spec.fresh else await like(parts, spec, before=before):
+        row, asked = parts.meta.view.job(attempt.job), parse_spec(attempt.arguments)
+        record = await restorations(parts).find(numbered(attempt.job))
+        if record and record.value.ended_unix_ms:
+            continue
+        if attempt.untracked:
+            message = f"what clients deleted since {job_name(attempt.job)} is no longer known: {attempt.untracked}"
+            raise SafetyRefused("restore.untracked", message, hint="pass --fresh, which brings deleted objects back")
+        found = replace(found, tracker=found.tracker or attempt.tracker)
+        found = replace(found, jobs=(*found.jobs, attempt.job), started=found.started or attempt.created)
+        found = replace(found, ran=(*found.ran, (attempt.created, row.updated if row else attempt.created)))
+        if record and record.value.settled:
+            settled = max(found.settled, record.value.recovered)
+            found = replace(found, settled=settled, accounts=found.accounts or asked.accounts)
+    return found
+
+
+def outstanding(parts: DrContext) -> list[Attempt]:
+    """Returns the last attempt at each restore that runs or ended unfinished, by this node's copy of control."""
+    view = parts.meta.view
+    known = {kept.value.job: kept.value for kept in _attempts(parts).known(view)} if view.has_records(KIND) else {}
+    for row in view.live_jobs():
+        if row.kind == JOB_KIND and row.job not in known:
+            arguments = {one.name: one.value for one in row.arguments}
+            known[row.job] = Attempt(job=row.job, arguments=arguments, created=row.created, tracker=row.job)
+    last = {one.tracker: one for one in known.values()}.values()
+    return [one for one in last if (job := view.job(one.job)) is None or job.state is not JobState.DONE]
+
+
+async def end(parts: DrContext, job: JobId) -> None:
+    """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
+    known = {kept.value.job: kept.value async for kept in _attempts(parts).each()}
+    if attempt := known.pop(job, None):
+        for tracker in sorted({job, attempt.tracker} - {one.tracker for one in known.values()}):
+            await _close(parts, attempt, tracker)
+        await _attempts(parts).remove(numbered(job))
+
+
+async def end_all(parts: DrContext) -> None:
+    """Closes every tracker, for releases before VERSION would keep them for ever."""
+    for job in [kept.value.job async for kept in _attempts(parts).each()]:
+        await end(parts, job)
+
+
+class AttemptSweeper:
+    """The worker that bounds what shards keep for restores which nobody has started again."""
+
+    name = "restore.sweep"
+    idle_seconds = 60.0
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def work(self) -> Progress:
+        parts = self._parts
+        if not parts.meta.leads(CONTROL_GROUP) or not parts.meta.view.has_records(KIND):
+            return Progress.IDLE
+        restores: dict[JobId, list[Attempt]] = {}
+        for kept in [kept async for kept in _attempts(parts).each()]:
+            if not (attempt := kept.value).swept and _is_over(parts, attempt):
+                await _close(parts, attempt, attempt.job)
+                await _attempts(parts).put(kept.name, attempt := replace(attempt, swept=True), expected=kept.revision)
+            restores.setdefault(attempt.tracker, []).append(attempt)
+        idle = [same for same in restores.values() if all(one.swept for one in same)]
+        for rank, same in enumerate(sorted(idle, key=lambda same: -same[-1].job)):
+            await self._bound(same[0], rank)
+            await self._expire(same)
+        return Progress.IDLE
+
+    async def _bound(self, first: Attempt, newer: int) -> None:
+        """Closes the tracker of a restore that is past a limit. `newer` counts the unfinished restores after it."""
+        parts = self._parts
+        if not first.untracked:
+            if newer >= RESTORES_MAX:
+                why = f"only the last {RESTORES_MAX} unfinished restores are tracked"
+            elif await self._is_full(first):
+                why = f"they deleted more than {DELETIONS_MAX:,} versions in one shard"
+            else:
+                return
+            await _attempts(parts).put(numbered(first.job), replace(first, untracked=why))
+        await _close(parts, first, first.tracker)
+
+    async def _is_full(self, attempt: Attempt) -> bool:
+        parts, spec = self._parts, parse_spec(attempt.arguments)
+        query = InspectVersions(job=attempt.tracker, bucket="", sought=(), count_up_to=DELETIONS_MAX + 1)
+        for group in shards_of(parts, spec):
+            if (await parts.meta.read_group(group, query, deadline=parts.deadline())).noted > DELETIONS_MAX:
+                return True
+        return False
+
+    async def _expire(self, same: Sequence[Attempt]) -> None:
+        """Ends the first attempt last, because it says since when the changes of clients count."""
+        parts = self._parts
+        for attempt in (*same[1:], same[0]):
+            row, record = parts.meta.view.job(attempt.job), await restorations(parts).find(numbered(attempt.job))
+            kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
+            if parts.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
+                return
+            await end(parts, attempt.job)
+
+
+async def _close(parts: DrContext, attempt: Attempt, tracker: JobId) -> None:
+    for group in shards_of(parts, parse_spec(attempt.arguments)):
+        while (await parts.meta.shard(group, CloseVigil(job=tracker), deadline=parts.deadline())).more:
+            pass
+
+
+def _is_over(parts: DrContext, attempt: Attempt) -> bool:
+    row = parts.meta.view.job(attempt.job)
+    return row is None or row.over
+
+
+def _attempts(parts: DrContext) -> Records[Attempt]:
+    return parts.records(KIND, Attempt)

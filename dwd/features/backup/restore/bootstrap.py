@@ -1,0 +1,87 @@
+"""Bootstraps a new cluster from a backup: `dwd init` writes a spec, and a worker starts the restore job."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from dwd.base.ids import job_name
+from dwd.blocks.placement.core.layout import decode_layout
+from dwd.features.backup.catalogue.entries import Repo, repos
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved_control import SavedRemote
+from dwd.features.backup.restore.core.spec import KIND
+from dwd.features.backup.restore.progress import Pending, pendings
+from dwd.features.backup.restore.settings import remote_command
+from dwd.runtime.worker import Progress
+
+_log = structlog.get_logger("dwd.dr")
+
+PLAN_SECONDS = 3600.0
+ORIGIN = "origin"
+"""The new cluster knows the repository by this name."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BootstrapSpec:
+    """`secret` opens the repository. The restore waits for this many `nodes`, which decide which profiles fit."""
+
+    location: str
+    secret: bytes = field(repr=False)
+    arguments: Mapping[str, str]
+    nodes: int
+    remote: SavedRemote | None = None
+
+
+class BootstrapWorker:
+    """Starts the restore on the first node. It calls `begun` once the job exists, and is idle afterwards."""
+
+    name = "dr.founding"
+
+    def __init__(self, parts: DrContext, order: BootstrapSpec, begun: Callable[[], None]) -> None:
+        self._parts, self._begun = parts, begun
+        self._order: BootstrapSpec | None = order
+        self._announced = False
+
+    @property
+    def idle_seconds(self) -> float:
+        return 0.25 if self._order else 3600.0
+
+    async def work(self) -> Progress:
+        parts, order = self._parts, self._order
+        if order is None or (self._announced and self._nodes() < order.nodes):
+            return Progress.IDLE
+        # A node that stopped before `begun` must not restore again what clients have deleted since.
+        if not (await parts.jobs().page(over=True, kind=KIND, limit=1, deadline=parts.deadline())).jobs:
+            if not self._announced:
+                await pendings(parts).put(ORIGIN, Pending(nodes=order.nodes, command=_command(order.arguments)))
+                self._announced = True
+                return Progress.IDLE
+            if order.remote is not None:
+                await parts.meta.control(remote_command(parts, order.remote), deadline=parts.deadline())
+            repo = Repo(location=order.location, read_only=True, added_unix_ms=parts.clock.unix_ms(), added_by="init")
+            await repos(parts).put(ORIGIN, repo, secret=order.secret)
+            job, _ = await parts.jobs().start(
+                KIND, order.arguments, agreed="", force=False, asked_by="init", deadline=parts.deadline(PLAN_SECONDS)
+            )
+            _log.info("the cluster restores itself", job=job_name(job), location=order.location)
+        if kept := await pendings(parts).find(ORIGIN):  # a short restore has removed it already
+            await pendings(parts).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
+        self._begun()
+        self._order = None
+        return Progress.IDLE
+
+    def _nodes(self) -> int:
+        topology = self._parts.meta.view.topology_or_none()
+        if topology is None or topology.layout is None:
+            return 0
+        return len({device.node for device in decode_layout(topology.layout.layout).devices})
+
+
+def _command(arguments: Mapping[str, str]) -> str:
+    """Returns the command line that asks for the same restore."""
+    named = (one for one in arguments.items() if one[0] != "repo")
+    options = (f"--{name}" if value == "true" else f"--{name} {value}" for name, value in named)
+    return " ".join(("dwctl restore", ORIGIN, *options))

@@ -1,0 +1,147 @@
+"""Chooses among saved versions, and says what each becomes in the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import Stamp
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.base.versions import DISPLACED, DRAFTED, LATEST, NULL_VERSION, UNLOCKED, Versioning, is_displaced
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
+from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.restore.commands import SoughtVersion
+from dwd.objects.core.headers import decode_headers
+
+ROW_BYTES = 512
+PART_BYTES = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    """A saved version and its place in the cluster."""
+
+    saved: SavedVersion
+    bucket: str
+    slot: Slot
+    content: Content
+    resume: VersionName | None = None
+    """Only the latest version of a key has this, and it comes last. A walk can go on behind this name."""
+
+    @property
+    def left_out(self) -> bool:
+        """Whether it is a conflict record, which means nothing without the federation that made it."""
+        return is_displaced(self.slot.name)
+
+    @property
+    def is_restorable(self) -> bool:
+        return not self.left_out and not self.saved.unsaved
+
+    @property
+    def needs_versioning(self) -> bool:
+        return self.slot.name != NULL_VERSION or self.content.marker or self.content.lock != UNLOCKED
+
+    @property
+    def itself(self) -> SoughtVersion:
+        return SoughtVersion(slot=self.slot, modified=self.content.modified)
+
+    @property
+    def latest(self) -> SoughtVersion:
+        return SoughtVersion(slot=Slot(key=self.slot.key, name=LATEST))
+
+    @property
+    def weight(self) -> int:
+        """About the bytes that it takes in a command."""
+        content = self.content
+        texts = len(self.slot.key.encode()) + len(content.headers) + len(content.sealing) + len(content.checksum)
+        parts = sum(PART_BYTES + len(part.checksum) for part in content.parts)
+        return ROW_BYTES + texts + parts + len(self.saved.inline or b"")
+
+    def __str__(self) -> str:
+        return f"{self.bucket}/{self.slot.key[:200]!r}"
+
+
+class Chooser:
+    """Takes versions in the order of their names. It holds one back, however many a key has."""
+
+    def __init__(self, spec: RestoreSpec) -> None:
+        self._spec = spec
+        self._newest: SavedVersion | None = None
+
+    def take(self, saved: SavedVersion) -> Iterator[Item]:
+        """Yields the items that are certain now."""
+        name, which = saved.name, self._spec.versions
+        if which is VersionChoice.CONFLICTS:
+            if is_displaced(name.version):
+                key = f"{self._spec.key_for(name.key)}.conflict-{name.version - DISPLACED:016x}"
+                content = replace(saved.content, modified=Stamp(name.version - DISPLACED))
+                yield replace(self._item(saved, name), slot=Slot(key=key, name=NULL_VERSION), content=content)
+            return
+        if self._newest and (self._newest.name.bucket, self._newest.name.key) != (name.bucket, name.key):
+            yield from self.finish()
+        older: SavedVersion | None = saved
+        newer = self._newest is None or saved.content.modified > self._newest.content.modified
+        if newer and not is_displaced(name.version):
+            older, self._newest = self._newest, saved
+        if older and which is VersionChoice.ALL:
+            yield self._item(older)
+
+    def finish(self) -> Iterator[Item]:
+        """Yields the latest version of the last key."""
+        newest, self._newest = self._newest, None
+        if newest and (self._spec.versions is VersionChoice.ALL or not newest.content.marker):
+            yield self._item(newest, replace(newest.name, version=DRAFTED))
+
+    def _item(self, saved: SavedVersion, resume: VersionName | None = None) -> Item:
+        bucket, key = self._spec.bucket_for(saved.name.bucket), self._spec.key_for(saved.name.key)
+        slot = Slot(key=key, name=saved.name.version)
+        return Item(saved=saved, bucket=bucket, slot=slot, content=saved.content, resume=resume)
+
+
+def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
+    """Returns the item as the bucket can keep it. Raises InvalidArgument where all versions were asked for in vain."""
+    unnamed = row.versioning is Versioning.OFF and item.needs_versioning
+    if not unnamed and (row.object_lock or item.content.lock == UNLOCKED):
+        return item
+    if which is VersionChoice.ALL:
+        raise InvalidArgument(
+            "restore.bucket_unfit",
+            f"{item} needs {'versioning' if unnamed else 'object lock'}, which bucket {row.name} does not have",
+            hint="turn that on, restore into a new bucket with --to-bucket, or pass --versions latest",
+        )
+    slot = replace(item.slot, name=NULL_VERSION) if unnamed else item.slot
+    return replace(item, slot=slot, content=replace(item.content, lock=UNLOCKED))
+
+
+def check_name(item: Item, *, customers: bool) -> None:
+    """Raises InvalidArgument unless the version can have its new name. `customers`: a customer's key wraps its own."""
+    if not 0 < len(item.slot.key.encode()) <= KEY_BYTES_MAX:
+        message = f"{item} would not have 1 to {KEY_BYTES_MAX} bytes in its key"
+        raise InvalidArgument("restore.key_length", message, hint="choose another prefix map")
+    if customers and (item.bucket, item.slot.key) != (item.saved.name.bucket, item.saved.name.key):
+        message = f"{item} is encrypted with a customer's key, which opens it only under its old name"
+        raise InvalidArgument("restore.customer_key", message, hint="restore it in place, or into a new cluster")
+
+
+def look_alike(one: Content, other: Content) -> bool:
+    """Returns whether clients get the same from both. Storage classes do not count: lifecycle rules change them."""
+    if (one.size, one.etag, one.checksum, one.marker) != (other.size, other.etag, other.checksum, other.marker):
+        return False
+    if one.headers == other.headers:
+        return True
+    left, right = (replace(decode_headers(c.headers), storage_class="", restored_until_ms=0) for c in (one, other))
+    return left == right
+
+
+def laid_out(saved: SavedVersion) -> Iterator[tuple[int, int, SavedBlock]]:
+    """Yields each block behind its offset in the object and the index of its part."""
+    sizes, offset, part, end = saved.content.list_sizes, 0, -1, 0
+    for block in saved.blocks:
+        while offset >= end:
+            part += 1
+            end += sizes[part]
+        yield offset, part, block
+        offset += block.plain or block.length

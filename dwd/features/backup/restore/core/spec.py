@@ -1,0 +1,135 @@
+"""Parses the arguments of a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from enum import StrEnum
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.units import format_instant
+from dwd.features.backup.core.saved import Scope
+
+KIND = "backup.restore"
+ATTEMPT_KIND = "restore.attempt"
+_FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
+_TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions")
+_TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+class VersionChoice(StrEnum):
+    """Which versions of each key are restored."""
+
+    ALL = "all"
+    LATEST = "latest"
+    CONFLICTS = "conflicts"
+    """Only the writes that lost against another region's, each as an object of its own."""
+    NONE = "none"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoreSpec:
+    """What is to be restored, and where. Keys under the prefix of `scope` go under the prefix of `target`."""
+
+    repo: str
+    backup: str
+    at: Stamp | None
+    policy: str
+    scope: Scope
+    target: Scope
+    versions: VersionChoice
+    overwrite: bool
+    accounts: bool
+    """Also restores users, access keys, tokens and cluster settings."""
+    connect: bool
+    """Also restores remotes and the documents that automate a bucket, and resumes paused channels and sinks."""
+    instant: bool
+    """Buckets that exist already read through to the repository too."""
+    fresh: bool
+    """Ignores unfinished attempts at the same restore, so objects that clients deleted since then are restored."""
+    drill: bool
+    """Gives access only to this cluster's own keys: no saved key, token, access rule or framework is restored."""
+
+    @property
+    def is_of_latest(self) -> bool:
+        return self.at is None and not self.backup
+
+    def is_like(self, other: RestoreSpec) -> bool:
+        """Returns whether both restore the same state to the same destination."""
+        return all(
+            getattr(self, name) == getattr(other, name)
+            for name in ("repo", "backup", "at", "policy", "scope", "target")
+        )
+
+    def bucket_for(self, saved: str) -> str:
+        return self.target.bucket or saved
+
+    def key_for(self, saved: str) -> str:
+        return self.target.prefix + saved.removeprefix(self.scope.prefix)
+
+    def origin_of(self, bucket: str, key: str) -> tuple[str, str]:
+        """Returns the saved bucket and key of a key that `target` covers."""
+        return self.scope.bucket or bucket, self.scope.prefix + key.removeprefix(self.target.prefix)
+
+
+def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
+    """Parses a job's arguments. Raises InvalidArgument."""
+    if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS}):
+        raise _wrong(f"a restore takes no {unknown[0][:40]!r}")
+    said = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)
+    if not said["repo"]:
+        raise _wrong("a restore needs a repository")
+    if said["backup"] and said["at"]:
+        raise _wrong("name a backup or a time, not both")
+    if said["versions"] not in {"", *VersionChoice}:
+        raise _wrong(f"versions are one of {', '.join(VersionChoice)}")
+    if any(said[name].lower() not in _TRUTHS for name in _FLAGS):
+        raise _wrong(f"each of {', '.join(_FLAGS)} is true or false")
+    scope, target = _scopes(said)
+    return RestoreSpec(
+        repo=said["repo"],
+        backup=said["backup"],
+        at=parse_at(said["at"]),
+        policy=said["policy"],
+        scope=scope,
+        target=target,
+        versions=VersionChoice(said["versions"] or VersionChoice.ALL),
+        **{name: _TRUTHS[said[name].lower()] for name in _FLAGS},
+    )
+
+
+def parse_at(text: str) -> Stamp | None:
+    """Reads what `restore_point` returned, as the last stamp of its millisecond, or None. Raises InvalidArgument."""
+    if text in {"", "latest"}:
+        return None
+    try:
+        unix_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
+    except (ValueError, TypeError):
+        raise _wrong(f"{text[:40]!r} is neither `latest` nor a time with a zone, like 2026-11-30T21:40:05Z") from None
+    return Stamp(stamp_of(unix_ms + 1) - 1)
+
+
+def time_of(stamp: Stamp) -> str:
+    """Returns a stamp as `parse_at` reads it."""
+    return format_instant(stamp_ms(stamp))
+
+
+def _scopes(said: Mapping[str, str]) -> tuple[Scope, Scope]:
+    bucket, prefix = said["bucket"], said["prefix"]
+    if not bucket and (prefix or said["to_bucket"] or said["prefix_map"]):
+        raise _wrong("a prefix, a prefix map and another bucket need the name of the saved bucket")
+    old, sign, new = said["prefix_map"].partition("=")
+    if old and not sign:
+        raise _wrong("a prefix map is written OLD=NEW")
+    if not prefix.startswith(old) and not old.startswith(prefix):
+        raise _wrong("no key under the prefix begins as the prefix map says")
+    prefix = max(prefix, old, key=len)
+    target = Scope(bucket=said["to_bucket"] or bucket, prefix=new + prefix.removeprefix(old))
+    return Scope(bucket=bucket, prefix=prefix), target
+
+
+def _wrong(message: str) -> InvalidArgument:
+    return InvalidArgument("restore.arguments", message, hint="see `dwctl restore --help`")

@@ -1,0 +1,212 @@
+"""Instant restore: what a running restore has not placed yet is read from the repository.
+
+Locks are looked up there too, also where nothing is lent, and after a restore has ended unfinished.
+
+Invariant: a version is lent only while its shard would still place it. So what a client deleted never comes back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed, Unavailable
+from dwd.base.ids import GroupId, job_name
+from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
+from dwd.features.backup.restore.attempts import Attempt, outstanding
+from dwd.features.backup.restore.core.items import Item, fitted, laid_out
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
+from dwd.features.backup.restore.pending_versions import awaited, chosen, leading
+from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.restore.version_writer import VersionWriter, fetch, own_form
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.restore.commands import InspectVersions, SoughtVersion
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.at_rest import Unsealer
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.ports import STEP_SECONDS
+from dwd.objects.read_through import remote_row
+from dwd.objects.regions_port import RemoteSource
+from dwd.regions.replication import payload_codec
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.files import Buffer
+
+
+class InstantRestores:
+    """Implements `dwd.objects.restores_port.Restores`."""
+
+    def __init__(self, sources: Sources) -> None:
+        self._sources, self._parts = sources, sources.parts
+        self._seen: tuple[JobRow, ...] = ()
+        self._running: list[tuple[JobRow, RestoreSpec]] = []
+
+    def are_running(self) -> bool:
+        live = self._parts.meta.view.live_jobs()
+        if live is not self._seen:
+            self._sources.forget_ended()
+            placing = (job for job in live if job.kind == KIND and job.step_name in {SETTINGS, OBJECTS})
+            self._seen, self._running = live, [(job, parse_spec(_arguments(job))) for job in placing]
+        return bool(self._running)
+
+    async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
+        for job, spec in self._running:
+            lends = (spec.instant or row.created > job.created) and spec.versions in {
+                VersionChoice.ALL,
+                VersionChoice.LATEST,
+            }
+            if not lends or not spec.target.covers(row.name, key):
+                continue
+            own = await self._parts.meta.read(HeadObject(bucket=row.name, key=key, version=version), deadline=deadline)
+            if own.object and (row.versioning is Versioning.OFF or version not in {CURRENT, LATEST}):
+                return None
+            async with _in_time(self._parts, deadline):
+                source = await self._sources.of(job.job, _arguments(job))
+                if item := await _awaited(source, row, key, version, settled=job.step_name == OBJECTS):
+                    return _SavedLoan(source, row, item, self._sources.budget, deadline)
+        return None
+
+    def cover(self, row: BucketRow, key: str) -> bool:
+        return any(spec.target.covers(row.name, key) for _, spec in self._into(row))
+
+    async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        sought = (SoughtVersion(slot=Slot(key=key, name=version)),)
+        for attempt, spec in self._into(row):
+            if not spec.target.covers(row.name, key):
+                continue
+            query = InspectVersions(job=attempt.tracker, bucket=row.name, sought=sought)
+            (there,) = (await self._parts.meta.read_key(row.name, key, query, deadline=deadline)).found
+            if there.content is None and not there.touched:
+                bucket, saved_key = spec.origin_of(row.name, key)
+                name = VersionName(bucket=bucket, key=saved_key, version=version)
+                saved = await self._next(attempt, replace(name, version=version - 1), deadline)
+                if saved and saved.name == name:
+                    return remote_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
+                async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
+                    view = await self._sources.state(attempt.job, attempt.arguments)
+                if view.stamp < version < DISPLACED:
+                    # Another attempt may choose a later backup, and only that knows the version's lock.
+                    message = "the version is missing, and is newer than the backup of an unfinished restore"
+                    raise Unavailable("restore.not_here_yet", message, hint="finish the restore, or give it up")
+        return None
+
+    async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        for attempt, spec in self._into(row):
+            start = VersionName(bucket=spec.scope.bucket or row.name, key=spec.scope.prefix, version=0)
+            if await self._next(attempt, start, deadline):
+                return True
+        return False
+
+    def _into(self, row: BucketRow) -> Iterator[tuple[Attempt, RestoreSpec]]:
+        for attempt in outstanding(self._parts):
+            spec = parse_spec(attempt.arguments)
+            if spec.target.bucket in {"", row.name} and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}:
+                yield attempt, spec
+
+    async def _next(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
+        """Returns the first saved version behind a name, among the keys that begin with its key."""
+        async with _in_time(self._parts, deadline, _locks_unknown(attempt)):
+            view = await self._sources.state(attempt.job, attempt.arguments)
+            try:
+                return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
+            except (Corrupt, StorageFailed):
+                row = self._parts.meta.view.job(attempt.job)
+                if row is None or row.over or row.step_name == BEGIN:  # such a job keeps no prune away
+                    self._sources.forget(attempt.job)
+                raise
+
+
+class _SavedLoan:
+    """Implements `RemoteSource`."""
+
+    def __init__(self, source: Source, row: BucketRow, item: Item, budget: ByteBudget, deadline: float) -> None:
+        self._source, self._row, self._item, self._budget, self._deadline = source, row, item, budget, deadline
+        self.name = item.slot.name
+
+    async def describe(self) -> tuple[Content, bytes | None]:
+        return own_form(self._source, self._row, self._item)
+
+    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
+        parts = self._source.parts
+        for offset, _, block in laid_out(self._item.saved):
+            size = block.plain or block.length
+            if wanted.start - size < offset < wanted.end:
+                deadline = parts.deadline(STEP_SECONDS)
+                async with parts.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
+                    async with _in_time(parts, deadline):
+                        piece = await fetch(self._source, block)
+                    plain = await asyncio.to_thread(
+                        payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
+                    )
+                    del piece
+                    yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
+
+    async def bring(self) -> None:
+        async with _in_time(self._source.parts, self._deadline):
+            writer = VersionWriter(self._source, self._row, self._propose, self._budget)
+            async for first in leading(self._source, [self._item]):
+                await writer.fill([fitted(first, self._row, self._source.spec.versions)])
+            await writer.fill([self._item])
+
+    async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
+        return await self._source.parts.meta.shard(group, command, deadline=self._deadline)
+
+
+async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
+    """Returns the saved version that would answer the request once the restore is over, unless it is here."""
+    bucket, saved_key = source.spec.origin_of(row.name, key)
+
+    async def lendable() -> AsyncIterator[list[Item]]:
+        async for batch in chosen(source, bucket, saved_key):
+            if not settled:  # the bucket may still lack its rules on access
+                raise _not_yet()
+            if row.created > source.started and row.owner != await source.owner_of(bucket):
+                return
+            yield [fitted(item, row, source.spec.versions) for item in batch if not item.left_out]
+
+    item = await awaited(source, lendable(), version)
+    if item and item.saved.unsaved:
+        raise _not_yet()
+    return item
+
+
+@asynccontextmanager
+async def _in_time(parts: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
+    """Tells a client to try again, whatever went wrong: a file that the repository lacks is no missing key."""
+    try:
+        async with asyncio.timeout(deadline - parts.clock.monotonic()):
+            yield
+    except InvariantViolation:
+        raise
+    except TimeoutError as error:
+        raise _not_yet() from error
+    except DwError as error:
+        raise unreadable or _not_yet() from error
+
+
+def _locks_unknown(attempt: Attempt) -> Unavailable:
+    """S3 clients show only the message, so that names the way out."""
+    return Unavailable(
+        "restore.locks_unknown",
+        f"the backup of the unfinished restore {job_name(attempt.job)} cannot be read, so its locks are unknown;"
+        " an operator can attach its repository again, or give the restore up by starting it with --versions none",
+        hint="see `dwctl backup repo list`",
+    )
+
+
+def _not_yet() -> Unavailable:
+    return Unavailable("restore.not_here_yet", "the object is still being restored from a backup", hint="try again")
+
+
+def _arguments(job: JobRow) -> dict[str, str]:
+    return {one.name: one.value for one in job.arguments}

@@ -1,0 +1,385 @@
+"""The job backup.restore. It only reads the repository."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
+from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.policy import AUTO, Policy
+from dwd.base.units import format_bytes
+from dwd.base.versions import UNLOCKED, Versioning
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.losses import lost_ends
+from dwd.features.backup.core.control_kinds import Resumed
+from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, VersionName
+from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
+from dwd.features.backup.repository.archive import FOR_EVER
+from dwd.features.backup.repository.core.content_root import content_root
+from dwd.features.backup.repository.reader import named_key_states
+from dwd.features.backup.repository.view import View
+from dwd.features.backup.restore import attempts, history, records
+from dwd.features.backup.restore.core.items import Item, check_name, fitted
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
+from dwd.features.backup.restore.history import Proof, Restoration, restorations
+from dwd.features.backup.restore.manual_steps import manual_steps
+from dwd.features.backup.restore.pending_versions import leading
+from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS, plan_restore, require_restorable, shortened
+from dwd.features.backup.restore.progress import note_placed, pendings
+from dwd.features.backup.restore.settings import Settings
+from dwd.features.backup.restore.source import Source, requested_view
+from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.restore.verifier import RestoreVerifier
+from dwd.features.backup.restore.version_writer import VersionWriter
+from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
+from dwd.meta.core.shard.commands import UnsealBucket
+from dwd.meta.core.shard.restore.commands import CloseVigil
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.records import numbered
+from dwd.objects.at_rest import object_encryption
+from dwd.objects.context import upgrade_under_way
+from dwd.objects.core.object_lock import LockRule, encode_rule
+from dwd.objects.encryption import EncryptionMode
+
+_log = structlog.get_logger("dwd.dr")
+
+GIVE_UP = "give the restore up"
+"""The only step of a restore of no versions that cannot use its backup."""
+STRAY_OWNER = "admin"
+"""This user gets a bucket whose objects were archived, but whose settings were not yet."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Cursor:
+    after: VersionName | None = None
+    done: int = 0
+    proof: Proof = field(default_factory=Proof)
+    deleted_locked: int = 0
+
+
+class RestoreKind:
+    """Takes the arguments of `dwd.features.backup.restore.core.spec`. What was restored stays when the job is cancelled
+    or fails.
+    """
+
+    name = KIND
+
+    def __init__(self, sources: Sources, urge: Callable[[str, Stamp], Awaitable[None]]) -> None:
+        """`urge` waits a while for this cluster's archives in a repository to reach a stamp."""
+        self._sources, self._parts, self._urge = sources, sources.parts, urge
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        del force
+        spec, view = parse_spec(arguments), None
+        try:
+            view = await self._view(spec)
+            return await self._plan(spec, view)
+        except DwError as error:
+            is_of_cluster = error.code.startswith(("meta.", "raft.", "rpc."))
+            is_unreadable = not is_of_cluster and (view is None or isinstance(error, Corrupt | StorageFailed))
+            if spec.versions is not VersionChoice.NONE or not is_unreadable or not await self._is_unfinished(spec):
+                raise
+            if spec.accounts or spec.connect:
+                error.hint = "to give the restore up without its backup, leave out --accounts and --connect"
+                raise
+            return JobPlan(
+                steps=(GIVE_UP,),
+                lines=(f"give up the unfinished restore from repository {spec.repo}; what it has placed stays",),
+                warnings=("missing versions and settings stay missing, and their locks no longer hold",),
+                estimates=(f"the backup cannot be used: {error.message}",),
+            )
+
+    async def _is_unfinished(self, spec: RestoreSpec) -> bool:
+        if self._parts.meta.version(CONTROL_GROUP) < attempts.VERSION:
+            return False
+        pending = not spec.scope.bucket and await pendings(self._parts).find(spec.repo) is not None
+        return pending or bool(await attempts.like(self._parts, spec))
+
+    async def _view(self, spec: RestoreSpec) -> View:
+        reader = await self._sources.reader(spec.repo)
+        try:
+            return await requested_view(reader, spec)
+        except NotFound as error:
+            if spec.at is None or error.code != "repository.not_covered":
+                raise
+            await self._urge(spec.repo, spec.at)
+            return await requested_view(reader, spec)
+
+    async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
+        earlier = await attempts.unfinished(self._parts, spec)
+        plan = await plan_restore(Source(self._parts, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
+        return replace(plan, estimates=(*plan.estimates, *await self._losses(spec)))
+
+    async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
+        """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
+        await attempts.begin(self._parts, job, arguments)
+
+    async def run(self, job: RunningJob) -> None:
+        if job.step_name == GIVE_UP:
+            await self._give_up(job)
+            return
+        if job.step_name == BEGIN:
+            await self._begin(job)
+            return
+        source = await self._sources.of(job.id, job.arguments)
+        if job.step_name == SETTINGS:
+            await self._settle(job, source)
+        else:
+            await self._walk(job, source)
+
+    async def verify(self, job: RunningJob) -> None:
+        if GIVE_UP in job.plan.steps:
+            job.conclude("the restore was given up without its backup, so versions and settings may be missing")
+            return
+        record = await history.record_of(self._parts, job.id)
+        proof = record.proof
+        await self.cancelled(job)
+        whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
+        if proof is None or record.manifest_root not in {"", proof.saved_root}:
+            raise Corrupt(
+                "restore.unproven", "the saved rows do not have the manifest's root", hint="verify the backup"
+            )
+        if whole and proof.restored_root != proof.saved_root:
+            raise Corrupt("restore.unproven", "what was read back does not have the saved root", hint="restore again")
+        for attempt in (*record.earlier.jobs, job.id):
+            await attempts.end(self._parts, attempt)
+        await self._keep(job, replace(record, ended_unix_ms=self._parts.clock.unix_ms()))
+        await history.trim(self._parts)
+        if proof.unsaved:
+            message = (
+                f"all is restored but {proof.unsaved:,} versions that were unreadable when they were backed up,"
+                f" such as {', '.join(proof.unsaved_names)}"
+            )
+            raise Corrupt(
+                "restore.incomplete",
+                message,
+                hint="restore those keys from another backup; --overwrite gets past delete markers",
+            )
+        result = (
+            f"restored the state of {time_of(record.recovered)}; versions read back and proven: {proof.proven:,}"
+            f" ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
+        )
+        if not whole:
+            result += f"; changed by clients meanwhile: {proof.spared:,}, present ones kept instead: {proof.kept:,}"
+            result += f", conflict records left out: {proof.left_out:,}"
+        if record.deleted_locked:
+            result += f"; versions that are LOCKED in the backup, but deleted meanwhile: {record.deleted_locked:,}"
+            result += " (another restore brings them back)"
+        if proof.repaired:
+            result += f"; unreadable versions repaired: {proof.repaired:,}"
+        _log.info("restore proven", job=job_name(job.id), repo=record.repo, backup=record.backup)
+        job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """The tracker of deletions stays open, for whoever starts the restore again."""
+        self._sources.forget(job.id)
+        for group in attempts.shards_of(self._parts, parse_spec(job.arguments)):
+            while (await job.shard(group, CloseVigil(job=job.id))).more:
+                await job.report()
+
+    async def _give_up(self, job: RunningJob) -> None:
+        parts, spec = self._parts, parse_spec(job.arguments)
+        await note_placed(parts, job, spec)
+        await self.cancelled(job)
+        for attempt in await attempts.like(parts, spec, before=job.id):
+            await attempts.end(parts, attempt.job)
+        await attempts.end(parts, job.id)
+        started = (await parts.jobs().get(job.id, deadline=parts.deadline())).created
+        record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
+        await self._keep(job, replace(record, ended_unix_ms=parts.clock.unix_ms()))
+        await history.trim(parts)
+
+    async def _begin(self, job: RunningJob) -> None:
+        parts, spec = self._parts, parse_spec(job.arguments)
+        self._sources.forget_ended()
+        try:
+            await attempts.begin(parts, job.id, job.arguments, job.fence)
+        except Conflict as error:
+            if error.code != "meta.version_needed":
+                raise
+            raise upgrade_under_way() from error  # the shards of a new cluster reach the version in a moment
+        for attempt in await attempts.like(parts, spec, before=job.id) if spec.fresh else ():
+            await attempts.end(parts, attempt.job)
+        await repo_lock.enter(parts, spec.repo, job)
+        view = await requested_view(await self._sources.reader(spec.repo), spec)
+        manifest = view.manifest
+        entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
+        record = Restoration(
+            job=job.id,
+            repo=spec.repo,
+            backup=manifest.id,
+            recovered=view.stamp,
+            started=(await parts.jobs().get(job.id, deadline=parts.deadline())).created,
+            manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
+            accounts=spec.accounts and not spec.scope.bucket,
+            earlier=await attempts.unfinished(parts, spec, before=job.id),
+        )
+        await self._keep(job, record)
+
+    async def _settle(self, job: RunningJob, source: Source) -> None:
+        """Restores what the backup holds of control."""
+        parts, spec, settings = self._parts, source.spec, Settings(source)
+        await parts.meta.refresh_view(deadline=parts.deadline())
+        control = await self._with_keys_disabled_since(source, await source.control(), settings)
+        targets = {spec.bucket_for(saved.name) for saved in control.buckets}
+        for row in parts.meta.view.deleting_buckets():
+            if row.name in targets:
+                raise _being_deleted(row)
+        await self._carry_out(job, settings.commands(control), settings)
+        if settings.with_accounts and not spec.scope.bucket:
+            await parts.meta.refresh_view(deadline=parts.deadline())
+            await records.restore_records(parts, job, control)
+        for record in await records.paused(parts, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ():
+            await records.resume(parts, job, record)
+        tasks = shortened((*await self._losses(spec), *manual_steps(source, control)))
+        await self._keep(job, replace(await history.record_of(parts, job.id), remaining=tasks, settled=True))
+
+    async def _losses(self, spec: RestoreSpec) -> tuple[str, ...]:
+        """Says where `latest` is older than what was saved."""
+        if not spec.is_of_latest:
+            return ()
+        return shortened(await lost_ends(self._parts, spec.repo, await self._sources.reader(spec.repo)))
+
+    async def _with_keys_disabled_since(
+        self, source: Source, control: SavedControl, settings: Settings
+    ) -> SavedControl:
+        """A named key that was disabled after the instant comes back disabled: an older backup must not undo that."""
+        lacking = {name for name, _ in control.named_keys if settings.is_new(self._parts.meta.view.named_key(name))}
+        if not lacking:
+            return control
+        try:
+            newest = await named_key_states(await self._sources.reader(source.spec.repo), source.view.manifest)
+        except (Corrupt, NotFound, VersionRefused) as error:
+            settings.notes.append(f"named keys that were disabled after the instant are not known: {error.message}")
+            return control
+        keys = dict(control.named_keys)
+        for name, standing in newest.items():
+            if name in lacking and keys[name] is Standing.ENABLED is not standing:
+                keys[name] = standing
+                settings.notes.append(f"named key {name} was disabled later, and stays so: `dwctl keyring enable`")
+        return replace(control, named_keys=tuple(keys.items()))
+
+    async def _walk(self, job: RunningJob, source: Source) -> None:
+        """Places all items, or proves them."""
+        cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
+        done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
+        async for batch in source.batches(cursor.after):
+            items, deleted = [item for item in batch if item.is_restorable], list[Item]()
+            if items and (row := await self._bucket(job, source, items)):
+                items = [fitted(item, row, source.spec.versions) for item in items]
+                if job.step_name == OBJECTS:
+                    await self._place(job, source, row, items)
+                else:
+                    verifier = RestoreVerifier(source, row, job, self._sources.budget)
+                    proof, deleted = await verifier.prove(items, proof), verifier.deleted
+            else:
+                proof, deleted = replace(proof, spared=proof.spared + len(items)), items
+            if job.step_name != OBJECTS:
+                proof = _with_saved(proof, batch)
+                locked += sum(item.content.lock.protects(self._parts.clock.unix_ms()) for item in deleted)
+            done += sum(item.content.size for item in items)
+            if batch[-1].resume:
+                cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
+            await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
+        if job.step_name == OBJECTS:
+            await note_placed(self._parts, job, source.spec)
+        else:
+            record = await history.record_of(self._parts, job.id)
+            await self._keep(job, replace(record, proof=proof, deleted_locked=locked))
+
+    async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
+        async for first in leading(source, items):
+            row = await self._bucket(job, source, [first]) or row
+            await VersionWriter(source, row, job.shard, self._sources.budget).fill(
+                [fitted(first, row, source.spec.versions)]
+            )
+        writer = VersionWriter(source, row, job.shard, self._sources.budget)
+        await writer.fill(items)
+        if source.spec.overwrite:
+            await writer.overwrite(items)
+
+    async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
+        """Returns the bucket of a batch, once it has what the items need: saved control may be seconds behind them.
+
+        Returns None where a client has deleted the bucket since the restore made it.
+        """
+        parts, settings, name, origin = self._parts, Settings(source), items[0].bucket, items[0].saved.name.bucket
+        owner = await source.owner_of(origin)
+        if (row := await self._find(name)) is None and not owner:
+            settings.notes.append(f"bucket {name} goes to the user {STRAY_OWNER}: its settings were not archived yet")
+            stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
+            await self._carry_out(job, settings.bucket(stray), settings)
+            row = await self._find(name)
+        if row is None:
+            return None
+        require_restorable(parts.meta.view, name)
+        settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
+        if lacking := list(_lacking(settings, row, items)):
+            await self._carry_out(job, lacking, settings)
+            row = await self._find(name)
+        return row
+
+    async def _find(self, bucket: str) -> BucketRow | None:
+        row = (await self._parts.meta.read(GetBucket(name=bucket), deadline=self._parts.deadline())).bucket
+        if row and row.state is BucketState.DELETING:
+            raise _being_deleted(row)
+        return row
+
+    async def _carry_out(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
+        for command in commands:
+            with suppress(AlreadyExists):
+                receipt = await job.control(command)
+                if isinstance(command, SetBucketDocument) and command.fenced:
+                    for group in self._parts.meta.holders(command.bucket):
+                        await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.count))
+        if settings.notes:
+            record = await history.record_of(self._parts, job.id)
+            notes = shortened(list(dict.fromkeys((*record.notes, *settings.notes))))
+            await self._keep(job, replace(record, notes=notes))
+
+    async def _keep(self, job: RunningJob, record: Restoration) -> None:
+        await restorations(self._parts).put(numbered(job.id), record, fence=job.fence)
+
+
+def _being_deleted(row: BucketRow) -> Busy:
+    """The step is repeated until the deletion has ended, which may be by a refusal."""
+    return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="the restore waits for that")
+
+
+def _with_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
+    """Counts in what the repository says of a batch, and logs the versions that lack their bytes."""
+    unsaved = [item for item in batch if item.saved.unsaved and not item.left_out]
+    for item in unsaved:
+        _log.error("a version was saved without its bytes", bucket=item.bucket, key=item.slot.key)
+    return replace(
+        proof,
+        saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),
+        left_out=proof.left_out + sum(item.left_out for item in batch),
+        unsaved=proof.unsaved + len(unsaved),
+        unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
+    )
+
+
+def _lacking(settings: Settings, row: BucketRow, items: Sequence[Item]) -> Iterator[ControlCommand]:
+    named = set[str]()
+    for item in items:
+        encryption = object_encryption(item.content.sealing)
+        check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
+        named.add(encryption.named_key)
+    for name in sorted(named - {""}):
+        yield from settings.named_key(name, Standing.ENABLED)
+    if settings.is_new(row):
+        locks = not row.object_lock and any(item.content.lock != UNLOCKED for item in items)
+        if locks or (row.versioning is Versioning.OFF and any(item.needs_versioning for item in items)):
+            yield SetBucketDocument(bucket=row.name, kind=VERSIONING, document=ENABLED, fenced=True)
+        if locks:
+            yield SetBucketDocument(bucket=row.name, kind=OBJECT_LOCK, document=encode_rule(LockRule()), fenced=True)

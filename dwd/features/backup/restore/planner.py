@@ -1,0 +1,230 @@
+"""Plans a restore, and rejects invalid ones.
+
+Figures that depend on the time or on clients are listed as estimates: `latest` advances while an operator reads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from dwd.base.errors import Corrupt, NotFound, SafetyRefused
+from dwd.base.ids import Stamp, job_name
+from dwd.base.units import format_bytes, format_duration
+from dwd.base.versions import Versioning
+from dwd.features.backup.core.saved import SavedBlock, Scope
+from dwd.features.backup.restore.core.items import Item, check_name, fitted, look_alike
+from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, time_of
+from dwd.features.backup.restore.settings import Settings
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.version_writer import BLOCKS_AT_ONCE
+from dwd.meta.core.control.commands import CreateBucket
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.view import ControlView
+from dwd.objects.at_rest import object_encryption
+from dwd.objects.consistency import elsewhere
+from dwd.objects.core.names import NEW_BUCKET_NAME
+from dwd.objects.encryption import EncryptionMode
+from dwd.runtime.concurrency import for_each_concurrent
+
+STEPS = BEGIN, SETTINGS, OBJECTS, PROVE = ("choose the instant", "restore settings", "restore objects", "read back")
+SURVEY_SECONDS = 15.0
+SAMPLE_BLOCKS = 4
+NOTES_MAX = 40
+
+
+@dataclass(slots=True)
+class _Survey:
+    """`hidden` and `lost` count keys. The other counters count versions."""
+
+    whole: bool = True
+    versions: int = 0
+    size: int = 0
+    missing: int = 0
+    fetched_bytes: int = 0
+    hidden: int = 0
+    lost: int = 0
+    lost_bytes: int = 0
+    lost_newest: int = 0
+    conflicts: int = 0
+    deleted: int = 0
+    unsaved: int = 0
+    unlocked: int = 0
+    customers: int = 0
+    named_keys: set[str] = field(default_factory=set)
+    sample: list[SavedBlock] = field(default_factory=list)
+
+
+async def plan_restore(source: Source) -> JobPlan:
+    """Changes nothing. Raises InvalidArgument, NotFound, SafetyRefused, and what reading the repository raises."""
+    spec, view, settings = source.spec, source.view, Settings(source)
+    if spec.target.bucket != spec.scope.bucket and source.parts.meta.view.bucket(spec.target.bucket) is None:
+        NEW_BUCKET_NAME.check(spec.target.bucket)
+    control = await source.control()
+    for saved in control.buckets:
+        require_restorable(source.parts.meta.view, spec.bucket_for(saved.name))
+    made = sum(isinstance(command, CreateBucket) for command in settings.commands(control))
+    found = await _survey(source)
+    empty = not found.versions and not found.unsaved and spec.versions is not VersionChoice.NONE
+    if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
+        message = f"{_place(spec.scope)} held nothing to restore at {time_of(view.stamp)}"
+        raise NotFound("restore.not_in_backup", message, hint="name an earlier time with --at")
+    estimates = (
+        f"the state of {time_of(view.stamp)}, from backup {view.manifest.id} of {_place(view.manifest.scope)}",
+        f"buckets to be made: {made:,}",
+        *_findings(spec, found),
+        *await _duration(source, found),
+        *shortened(settings.notes),
+    )
+    warnings: tuple[str, ...] = (
+        ("access keys and tokens that were revoked since then work again, and so do grants, holders and exemptions",)
+        if spec.accounts
+        else ()
+    )
+    if source.earlier.jobs:
+        again = f"this goes on from {job_name(source.earlier.jobs[0])}: what clients changed or deleted since stays so"
+        warnings = (*warnings, f"{again}, unless you pass --fresh")
+    total = found.size if found.whole else view.manifest.object_bytes
+    lines = tuple(_lines(spec))
+    return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
+
+
+def require_restorable(view: ControlView, bucket: str) -> None:
+    """Raises for a bucket into which this region cannot simply write."""
+    if view.pact(bucket):
+        message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would pass them by"
+        raise SafetyRefused("restore.strong", message, hint="restore beside it with --to-bucket, or turn `strong` off")
+    if (federation := view.federation()) and not (settings := view.replication(bucket)).holds_all(federation.own):
+        raise elsewhere(federation, settings, bucket)
+
+
+def shortened(notes: Sequence[str]) -> tuple[str, ...]:
+    """Truncates the notes to fit into a plan or a record."""
+    more = len(notes) - NOTES_MAX
+    return (*notes[:NOTES_MAX], f"and {more:,} more such notes") if more > 0 else tuple(notes)
+
+
+async def _survey(source: Source) -> _Survey:
+    found, parts = _Survey(), source.parts
+    until = parts.deadline(SURVEY_SECONDS)
+    async for batch in source.batches():
+        if found.versions and parts.clock.monotonic() > until:
+            found.whole = False
+            break
+        items = [item for item in batch if item.is_restorable]
+        found.conflicts += sum(item.left_out for item in batch)
+        found.unsaved += sum(item.saved.unsaved for item in batch)
+        for item in items:
+            encryption = object_encryption(item.content.sealing)
+            check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
+            found.customers += encryption.mode is EncryptionMode.CUSTOMER_KEY
+            found.named_keys.add(encryption.named_key)
+            found.versions += 1
+            found.size += item.content.size
+        if row := parts.meta.view.bucket(batch[0].bucket):
+            if not row.object_lock:
+                found.unlocked += sum(item.content.lock.protects(parts.clock.unix_ms()) for item in items)
+            items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], found)
+        found.missing += len(items)
+        for item in items:
+            found.fetched_bytes += sum(block.length for block in item.saved.blocks)
+            found.sample += item.saved.blocks[: SAMPLE_BLOCKS - len(found.sample)]
+    return found
+
+
+async def _compare(source: Source, row: BucketRow, items: Sequence[Item], found: _Survey) -> list[Item]:
+    """Returns the items that would be written, and counts the keys that show something else now."""
+    slots = await source.inspect(row.name, [item.itself for item in items])
+    latest = await source.inspect(row.name, [item.latest for item in items])
+    written = []
+    for item, own, shown in zip(items, slots, latest, strict=True):
+        if own.content is None and own.touched:
+            found.deleted += 1
+            continue
+        if own.content is None:
+            written.append(item)
+        there = shown.content
+        if not item.resume or there is None or not source.hidden_by(item, shown, row):
+            continue
+        if own.content is None and there.modified < item.content.modified:
+            continue
+        if source.spec.overwrite:
+            written.append(item)
+        if source.spec.overwrite and row.versioning is Versioning.OFF:
+            found.lost += 1
+            found.lost_bytes += there.size
+            found.lost_newest = max(found.lost_newest, there.modified)
+        else:
+            found.hidden += not look_alike(there, item.content)
+    return written
+
+
+async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
+    """Reads a few blocks, and estimates the total duration from their rate."""
+    if not found.sample:
+        return ()
+
+    async def read(block: SavedBlock) -> None:
+        await source.view.block(block)
+
+    clock = source.parts.clock
+    try:
+        async with asyncio.timeout(SURVEY_SECONDS):
+            await read(found.sample[0])  # the first read also finds out where blocks lie
+            began = clock.monotonic()
+            await for_each_concurrent(found.sample, read, at_once=BLOCKS_AT_ONCE)
+    except TimeoutError:
+        return (f"the repository gave no {len(found.sample)} blocks in {SURVEY_SECONDS:.0f} s, so no time is known",)
+    except Corrupt as error:  # a new cluster has nobody to hear a refusal, so the job has to report the damage
+        return (f"the repository is damaged, and the restore fails if it needs this: {error.message}",)
+    rate = sum(block.length for block in found.sample) / max(clock.monotonic() - began, 1e-6)
+    taking = format_duration(max(1.0, found.fetched_bytes / rate))
+    fetched = format_bytes(found.fetched_bytes)
+    return (f"{fetched} of blocks take {taking} at the measured {format_bytes(int(rate))}/s; storing comes on top",)
+
+
+def _lines(spec: RestoreSpec) -> Iterator[str]:
+    where = "in place" if spec.target == spec.scope else f"to {_place(spec.target)}"
+    yield f"restore {_place(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
+    if spec.overwrite:
+        yield "saved objects replace present ones; buckets with versions keep those as older versions"
+    else:
+        yield "only what is missing comes back; nothing present is replaced"
+    yield "versions that are present but cannot be read get their saved bytes again"
+    yield "keys that the backup lacks stay, and so does whatever clients write or delete during the restore"
+    if spec.at is not None:
+        yield "the time goes by the clock of each shard's leader, so allow for the difference between those clocks"
+    if spec.connect:
+        yield "remotes, lifecycle rules, notifications, access logs, channels and sinks come back, and act at once"
+
+
+def _findings(spec: RestoreSpec, found: _Survey) -> Iterator[str]:
+    if not found.whole:
+        yield f"only the first {found.versions:,} versions were looked at: ALL FIGURES BELOW MAY BE HIGHER"
+    yield f"saved versions: {found.versions:,} ({format_bytes(found.size)}); to be written: {found.missing:,}"
+    if found.lost:
+        size, newest = format_bytes(found.lost_bytes), time_of(Stamp(found.lost_newest))
+        yield f"present objects that are LOST FOR GOOD: {found.lost:,} ({size}), the newest written at {newest}"
+    if found.hidden:
+        fate = "become older versions" if spec.overwrite else "stay; --overwrite brings the saved ones to the front"
+        yield f"keys that were changed or deleted since: {found.hidden:,}; their present states {fate}"
+    if found.deleted:
+        yield f"versions that clients deleted since this restore was first started, and STAY DELETED: {found.deleted:,}"
+    if found.unsaved:
+        yield f"versions that were unreadable when they were backed up, and DO NOT COME BACK: {found.unsaved:,}"
+    if found.unlocked:
+        yield f"versions that come back WITHOUT THEIR LOCKS, as the bucket has no object lock: {found.unlocked:,}"
+    if found.conflicts:
+        yield f"conflict records left out: {found.conflicts:,}; --versions conflicts restores them as objects"
+    needed = ["that of the repository, which this cluster has"]
+    if named := sorted(found.named_keys - {""}):
+        needed.append(f"the named keys {', '.join(named[:NOTES_MAX])}, which are made anew where they are missing")
+    if found.customers:
+        needed.append(f"the customers' own, to read {found.customers:,} of the versions")
+    yield f"keys needed: {'; '.join(needed)}"
+
+
+def _place(scope: Scope) -> str:
+    return f"{scope.bucket}/{scope.prefix}" if scope.bucket else "all buckets"

@@ -1,0 +1,102 @@
+"""Tells operators and load balancers how far restores are. All of it comes from this node's copy of control.
+
+A cluster that is made from a backup is *pending* until all its objects are in place. Before that, clients would be
+told that their keys, buckets or objects do not exist.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.base.ids import job_name
+from dwd.base.units import counted
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.features.backup.restore.attempts import outstanding
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
+from dwd.features.backup.restore.planner import OBJECTS
+from dwd.features.backup.restore.records import paused_summary
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import Records
+
+PENDING = "restore.pending"
+PREFIX = "restore: "
+"""Every line for the status begins so."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Pending:
+    """The record has the name of the repository. `command` starts its restore again, once that has `begun`."""
+
+    nodes: int
+    command: str
+    begun: bool = False
+
+
+def pendings(parts: DrContext) -> Records[Pending]:
+    return parts.records(PENDING, Pending)
+
+
+def why_pending(parts: DrContext) -> str:
+    """Returns why the cluster still lacks what it is to be restored from, or nothing."""
+    if not parts.meta.view.has_records(PENDING):
+        return ""
+    if running := _running(parts):
+        return f"{_under_way(running[0])}; this cluster is not complete yet"
+    for kept in pendings(parts).known(parts.meta.view):
+        if kept.value.begun:
+            return (
+                f"the restore of this cluster ended unfinished; see `dwctl job list --all`, then `{kept.value.command}`"
+            )
+        nodes = counted(kept.value.nodes, "node")
+        return f"this cluster is empty until its layout has {nodes}; see dr.founding in `dwctl worker list`"
+    return ""
+
+
+def why_not_ready(parts: DrContext) -> str:
+    """Does what `why_pending` does. Operators who asked for an instant restore accept incomplete listings."""
+    if (why := why_pending(parts)) and any(_reads_through(row) for row in _running(parts)):
+        return ""
+    return why
+
+
+def status_lines(parts: DrContext) -> Iterator[str]:
+    """Yields what the status of the cluster says of restores."""
+    if why := why_pending(parts):
+        yield PREFIX + why
+        return
+    yield from (PREFIX + _under_way(row) for row in _running(parts))
+    for job in sorted({one.job for one in outstanding(parts)} - {row.job for row in _running(parts)}):
+        yield (
+            f"{PREFIX}{job_name(job)} ended unfinished, so versions may be missing;"
+            " start it again, with --versions none to give it up"
+        )
+    if held := paused_summary(row.path for row in parts.meta.view.records(f"{PAUSED}/")):
+        yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
+
+
+async def note_placed(parts: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
+    """Ends the pending state after a restore of all buckets. One of no versions accepts the cluster as it is."""
+    alone = all(row.job == job.id for row in _running(parts))
+    if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
+        async for kept in pendings(parts).each():
+            await pendings(parts).remove(kept.name, fence=job.fence)
+
+
+def _running(parts: DrContext) -> list[JobRow]:
+    return [row for row in parts.meta.view.live_jobs() if row.kind == KIND]
+
+
+def _under_way(row: JobRow) -> str:
+    return f"{job_name(row.job)} is {row.state.name.lower()}, at the step '{row.step_name}'"
+
+
+def _is_whole(spec: RestoreSpec) -> bool:
+    return not spec.scope.bucket and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}
+
+
+def _reads_through(row: JobRow) -> bool:
+    spec = parse_spec({one.name: one.value for one in row.arguments})
+    return spec.instant and _is_whole(spec) and row.step_name == OBJECTS

@@ -1,0 +1,112 @@
+"""Brings saved records back. Those that reach other servers wait as paused records, which nothing acts on.
+
+Invariant: a record that the cluster has already stays as it is, but that it may gain a protection.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+from dwd.base.ids import Stamp
+from dwd.base.json_form import to_json
+from dwd.features.alerting.engine.core.values import Head
+from dwd.features.alerting.engine.store import HEAD, OPEN
+from dwd.features.backup.catalogue.entries import REPO_KIND
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.control import opened_record, record_rows
+from dwd.features.backup.core.control_kinds import PAUSED, Resumed, Saved, saved_kind
+from dwd.features.backup.core.saved_control import SavedControl, SavedRecord
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import until_uncontended
+from dwd.net.pki.rewrap import RECORD_PURPOSE
+
+_PAUSED = f"{PAUSED}/"
+
+
+async def restore_records(parts: DrContext, job: RunningJob, control: SavedControl) -> None:
+    """Adds the saved records that are missing. Their buckets must be there already."""
+    rows = ((saved.created, parts.meta.view.bucket(saved.name), saved.owner) for saved in control.buckets)
+    stamps = {created: row.created for created, row, owner in rows if row and row.owner == owner}
+    for saved in control.records.records if control.records else ():
+        record = replace(saved, path=saved.path.removeprefix(_PAUSED))
+        if (fate := saved_kind(record.path)) is None or (not fate.merged and await _is_present(parts, record)):
+            continue
+        if fate.merged:
+            await job.control(SetRecord(path=record.path, body=record.body))
+        elif fate.resumed is not Resumed.AT_ONCE:
+            await _add(parts, job, replace(record, path=_PAUSED + record.path))
+        elif moved := _for_restored_bucket(record, fate, stamps):
+            await _add(parts, job, moved)
+
+
+async def paused(parts: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
+    """Returns the paused records, under the paths that they will have."""
+    await parts.meta.refresh_view(deadline=parts.deadline())
+    found = [opened_record(parts, row) async for row in record_rows(parts, PAUSED)]
+    named = (replace(one, path=one.path.removeprefix(_PAUSED)) for one in found)
+    return [one for one in named if (fate := saved_kind(one.path)) and when in {None, fate.resumed}]
+
+
+async def resume(parts: DrContext, job: RunningJob, record: SavedRecord) -> None:
+    """Lets a paused record act. Where operators have made another of its name meanwhile, that one stays."""
+    await _add(parts, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
+
+
+async def discard(job: RunningJob, record: SavedRecord) -> None:
+    """Removes a paused record."""
+    await job.control(SetRecord(path=_PAUSED + record.path, body=b""))
+
+
+def paused_summary(paths: Iterable[str]) -> str:
+    """Counts by kind the records that come back paused, like "alert channel (2), schedule (1)"."""
+    fates = (saved_kind(path.removeprefix(_PAUSED)) for path in paths)
+    counts = Counter(fate.noun for fate in fates if fate and fate.resumed is not Resumed.AT_ONCE)
+    return ", ".join(f"{noun} ({count:,})" for noun, count in counts.items())
+
+
+async def _is_present(parts: DrContext, record: SavedRecord) -> bool:
+    """A repository goes by its key: every restored cluster has one that is named `origin`."""
+    row = await _find(parts, record.path)
+    if row is None or not record.path.startswith(f"{REPO_KIND}/"):
+        return row is not None
+    return opened_record(parts, row).secret == record.secret
+
+
+def _for_restored_bucket(record: SavedRecord, fate: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
+    """Returns None for a record of a bucket that does not come back. A seal is renewed only if it held before."""
+    if not fate.bucket_stamp:
+        return record
+    fields = json.loads(record.body)
+    if (stamp := stamps.get(fields.get(fate.bucket_stamp))) is None:
+        return None
+    body = json.dumps(fields | {fate.bucket_stamp: stamp}).encode()
+    is_sealed = record.secret == hashlib.sha256(record.body).digest()
+    return replace(record, body=body, secret=hashlib.sha256(body).digest() if is_sealed else record.secret)
+
+
+async def _add(parts: DrContext, job: RunningJob, record: SavedRecord, *also: SetRecord) -> None:
+    ring = parts.ring.for_purpose(RECORD_PURPOSE)
+
+    async def attempt() -> None:
+        changes = list(also)
+        if await _find(parts, record.path) is None:
+            sealed = record.secret and ring.seal(record.secret, context=record.path.encode())
+            changes.append(SetRecord(path=record.path, body=record.body, expected=ABSENT, sealed=sealed))
+            if record.path.startswith(OPEN):  # nodes read the state of alerts again only when its head changes
+                head = await _find(parts, HEAD)
+                body, revision = (head.body, head.revision) if head else (to_json(Head()), ABSENT)
+                changes.append(SetRecord(path=HEAD, body=body, expected=revision))
+        if changes:
+            await job.control(SetRecords(records=tuple(changes)))
+
+    await until_uncontended(record.path, attempt)
+
+
+async def _find(parts: DrContext, path: str) -> RecordRow | None:
+    answer = await parts.meta.read(ListRecords(prefix=path, limit=1), deadline=parts.deadline())
+    return next((row for row in answer.records if row.path == path), None)

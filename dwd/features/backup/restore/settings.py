@@ -1,0 +1,281 @@
+"""Works out the commands that bring saved control back, and what has to differ in this cluster.
+
+Invariants:
+* what the cluster had before the job stays as it is, but for its settings where accounts are asked for;
+* a bucket is made with its own settings and frameworks, before any of its objects can be read;
+* nothing that reaches other servers, or deletes by itself, comes back unless `connect` was asked for.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.policy import AUTO, Policy
+from dwd.base.replication import REPLICATION, SEEDED
+from dwd.base.settings.keys import Level, Scope
+from dwd.base.settings.kinds import SWITCH
+from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.control import FRAMEWORKS
+from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
+from dwd.features.backup.restore.source import Source
+from dwd.meta.core.control.api_token_commands import CreateApiToken
+from dwd.meta.core.control.commands import (
+    ControlCommand,
+    CreateAccessKey,
+    CreateBucket,
+    CreateUser,
+    SetAccessKeyState,
+    SetUserState,
+)
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, SetQuota
+from dwd.meta.core.control.remote_commands import SetRemote
+from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.net.keys import access_keys, remote_keys
+from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
+from dwd.objects.core.lifecycle_rules import LIFECYCLE
+from dwd.objects.documents import FENCED
+
+TOKEN_LEFT_MS_MIN = 60_000
+_FIRST = (VERSIONING, OBJECT_LOCK)
+_ACCESS = (POLICY, OWNERSHIP, ACL, BLOCK)
+ACTING = (LIFECYCLE, "notification", "logging")
+_SPECIAL = frozenset({*_FIRST, *_ACCESS, *ACTING, REPLICATION, SEEDED})
+"""Every other kind of document comes back with its bucket."""
+
+
+class Settings:
+    """Yields commands by this node's copy of control, and gathers `notes` meanwhile. All of them may be repeated."""
+
+    def __init__(self, source: Source) -> None:
+        self._source, self._parts, self._spec = source, source.parts, source.spec
+        self._view = source.parts.meta.view
+        self.notes: list[str] = []
+
+    def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
+        for name, standing in control.named_keys:
+            yield from self.named_key(name, standing)
+        if self.with_accounts:
+            yield from self._settings(control)
+            for name, settings in control.deleted_buckets:
+                yield from self._of_bucket(name, (one for one in settings if one[0] in FRAMEWORKS))
+            for user in control.users:
+                yield from self._user(replace(user, keys=()) if self._spec.drill else user)
+            yield from () if self._spec.drill else self._tokens(control)
+        if self._spec.drill:
+            self.notes.append("a drill leaves out access keys, tokens, rules on access and frameworks")
+        known = {user.name for user in control.users} if self.with_accounts else set()
+        for bucket in control.buckets:
+            name = self._spec.bucket_for(bucket.name)
+            row = self._view.bucket(name)
+            if bucket.created > self._source.earlier.settled or (row is None and self._spec.scope.bucket):
+                yield from self.bucket(bucket, owner_known=bucket.owner in known)
+            elif row is None:
+                self.notes.append(f"bucket {name} was deleted since this restore was first started, and stays so")
+            else:
+                self.require_owner(row, bucket.name, bucket.owner)
+                yield from self._documents(name, bucket, ACTING if self._spec.connect else ())
+        yield from self._remotes(control)
+
+    @property
+    def with_accounts(self) -> bool:
+        """Whether accounts are asked for, and no earlier attempt has brought them back."""
+        return self._spec.accounts and not self._source.earlier.accounts
+
+    def connections(self, control: SavedControl) -> Iterator[ControlCommand]:
+        """Yields only what `connect` adds, for the buckets that are here."""
+        yield from self._remotes(control)
+        for saved in control.buckets:
+            if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
+                yield from self._documents(saved.name, saved, ACTING)
+
+    def _remotes(self, control: SavedControl) -> Iterator[ControlCommand]:
+        for remote in control.remotes if not self._spec.scope.bucket else ():
+            if self._view.remote(remote.row.name) is not None:
+                continue
+            if self._spec.connect:
+                yield remote_command(self._parts, remote)
+            else:
+                self.notes.append(f"remote {remote.row.name} comes back only with --connect")
+
+    def named_key(self, name: str, standing: Standing) -> Iterator[ControlCommand]:
+        row = self._view.named_key(name)
+        if row is None:
+            sealed = OpenedKeys(self._parts.ring, purpose=NAMED_PURPOSE).seal(name, new_key())
+            yield CreateNamedKey(name=name, sealed_key=sealed)
+        if self.is_new(row) and standing is not Standing.ENABLED:
+            yield SetNamedKeyState(name=name, standing=standing)
+
+    def bucket(self, saved: SavedBucket, *, owner_known: bool = False) -> Iterator[ControlCommand]:
+        name = self._spec.bucket_for(saved.name)
+        row = self._view.bucket(name)
+        if row is not None:
+            self.require_owner(row, saved.name, saved.owner)
+        if self.is_new(row):
+            policy = replace(saved.policy, profile=self._fitting(saved.policy, f"bucket {name}"))
+            if self._view.user(saved.owner) is None and not owner_known:
+                self.notes.append(f"user {saved.owner}, who owns bucket {name}, is made without access keys")
+                yield CreateUser(name=saved.owner)
+            yield CreateBucket(
+                name=name,
+                owner=saved.owner,
+                profile=policy.profile,
+                at_rest=saved.at_rest,
+                sealed_key=self._source.keys.new_bucket_key(name),
+                tier=policy.tier,
+                criticality=policy.criticality,
+                allow_fallback=policy.allow_fallback,
+            )
+            if saved.quota != NO_QUOTA:
+                yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
+            yield from self._of_bucket(name, saved.settings)
+        if LIFECYCLE in self._view.documents(name):
+            self.notes.append(f"the lifecycle rules of bucket {name} go by the old dates of what is restored")
+        kinds = self._kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
+        yield from self._documents(name, saved, kinds)
+
+    def _documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
+        documents, present = dict(saved.documents), self._view.documents(name)
+        if CLASSIFICATION in documents and not self._spec.accounts:
+            documents[CLASSIFICATION] = _for_one_bucket(documents[CLASSIFICATION])
+        for kind in kinds:
+            # A bucket inherits the classes of its name and a plain object lock. What was saved adds to those.
+            inherited = kind == CLASSIFICATION or (kind == OBJECT_LOCK and present.get(kind) == ENABLED)
+            if kind in documents and (kind not in present or (inherited and present[kind] != documents[kind])):
+                yield SetBucketDocument(bucket=name, kind=kind, document=documents[kind], fenced=kind in FENCED)
+
+    def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
+        """Raises SafetyRefused where another user has taken the name. An operator may still choose anybody's bucket."""
+        if row.owner != owner and (row.name == origin or self.is_new(row)):
+            message = f"bucket {row.name} belongs to another user now, {row.owner}"
+            raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
+
+    def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
+        """Returns whether it is missing, or was made during an attempt: an earlier runner may have stopped there."""
+        return row is None or self._source.was_running(row.created)
+
+    def _kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
+        if new:
+            if self._source.view.manifest.cluster == self._parts.cluster:
+                yield REPLICATION  # first, since it may say that the objects must stay in some regions
+            elif REPLICATION in documents:
+                self.notes.append(f"bucket {name} comes without its replication settings, which name other regions")
+            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL))
+            if not renamed:
+                yield from (BLOCK,) if self._spec.drill else _ACCESS
+            elif documents.keys() & _ACCESS:
+                self.notes.append(f"bucket {name} is its owner's alone: the saved rules on access name another bucket")
+        if self._spec.connect:
+            yield from ACTING
+        elif new and (held := [kind for kind in ACTING if kind in documents]):
+            self.notes.append(f"bucket {name} gets its {', '.join(held)} only with --connect")
+
+    def _fitting(self, policy: Policy, what: str) -> str:
+        """Returns the profile, or the automatic one where the devices here are too few for it."""
+        try:
+            if policy.profile not in {"", AUTO}:
+                self._parts.objects.blocks.validate(policy)
+        except InvalidArgument:
+            self.notes.append(f"{what} falls back to the profile {AUTO}: {policy.profile} does not fit this cluster")
+            return AUTO
+        return policy.profile
+
+    def _settings(self, control: SavedControl) -> Iterator[ControlCommand]:
+        edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
+        for name, value in self._due(control.settings):
+            if name in classes and self._view.topology().setting(name):
+                continue
+            if name in classes and is_remote_tier(value):
+                self.notes.append(f"{name} falls back to this cluster's devices: its depot is the original's")
+            elif name in classes or name == DEFAULT_PROFILE.name:
+                edits.append(SettingEdit(key=name, value=self._fitting(Policy(profile=value), name)))
+            else:
+                edits.append(SettingEdit(key=name, value=value))
+        yield from self._change(edits)
+
+    def _of_bucket(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
+        suffix = Scope(bucket=name).suffix(Level.BUCKET)
+        yield from self._change([SettingEdit(key=key + suffix, value=value) for key, value in self._due(settings)])
+
+    def _due(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+        """A restore switches no framework off. A drill's own requests would not pass one."""
+        for name, value in settings:
+            if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
+                yield name, value
+
+    def _change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
+        change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
+        yield from commands_for(change, self._parts.meta.version(CONTROL_GROUP)) if edits else ()
+
+    def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
+        row, ring = self._view.user(user.name), self._parts.ring.for_purpose(access_keys.PURPOSE)
+        if self._differs(user):
+            self.notes.append(f"user {user.name} has other rights here, so its access keys do not come back")
+            return
+        if self.is_new(row):
+            yield CreateUser(name=user.name, admin=user.admin)
+            if user.standing is not Standing.ENABLED:
+                yield SetUserState(name=user.name, standing=user.standing)
+        if user.quota != NO_QUOTA and self._view.quota(Holder.USER, user.name) == NO_QUOTA:
+            yield SetQuota(holder=Holder.USER, name=user.name, quota=user.quota)
+        for key in user.keys:
+            if self.is_new(self._view.access_key(key.access_key).key):
+                sealed = ring.seal(key.secret, context=access_keys.context_of(key.access_key))
+                yield CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
+                if key.standing is not Standing.ENABLED:
+                    yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
+
+    def _tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
+        users = {"", *(user.name for user in control.users if not self._differs(user))}
+        for row in control.tokens:
+            if row.user in users and row.expires_unix_ms > self._parts.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
+                yield CreateApiToken(
+                    token=row.token,
+                    name=row.name,
+                    role=row.role,
+                    user=row.user,
+                    scopes=row.scopes,
+                    digest=row.digest,
+                    expires_unix_ms=row.expires_unix_ms,
+                    created_by=row.created_by,
+                )
+
+    def _differs(self, user: SavedUser) -> bool:
+        row = self._view.user(user.name)
+        return row is not None and not self.is_new(row) and (row.admin, row.standing) != (user.admin, user.standing)
+
+
+def remote_command(parts: DrContext, saved: SavedRemote) -> SetRemote:
+    """Returns the command that makes a saved remote known, with its keys sealed for this cluster."""
+    row, ring = saved.row, parts.ring.for_purpose(remote_keys.PURPOSE)
+    return SetRemote(
+        name=row.name,
+        endpoint=row.endpoint,
+        region=row.region,
+        virtual_host=row.virtual_host,
+        authority=row.authority,
+        source=row.source,
+        profile=row.profile,
+        access_key=row.access_key,
+        sealed_keys=saved.keys and ring.seal(saved.keys, context=remote_keys.context_of(row.name)),
+        changed_by=row.changed_by,
+    )
+
+
+def _for_one_bucket(document: bytes) -> bytes:
+    """Holds and retentions for all buckets may have ended since. Restoring a bucket must not spread them again."""
+    saved = decode_classification(document)
+    holds = tuple(replace(one, everywhere=False) for one in saved.holds)
+    retentions = tuple(replace(one, everywhere=False) for one in saved.retentions)
+    return encode_classification(replace(saved, holds=holds, retentions=retentions))

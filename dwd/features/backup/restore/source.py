@@ -1,0 +1,169 @@
+"""The state of a repository that a restore reads, and what the cluster has in its place."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import takewhile
+
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.ids import JobId, Stamp, stamp_ms
+from dwd.base.json_form import from_json
+from dwd.base.units import KIB, MIB
+from dwd.base.versions import Versioning
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import VersionName
+from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.view import View
+from dwd.features.backup.restore.core.items import Chooser, Item, look_alike
+from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
+from dwd.features.backup.restore.history import Earlier
+from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
+from dwd.meta.core.shard.restore.commands import (
+    NO_TRACKER,
+    PLACEMENTS_MAX,
+    InspectedVersion,
+    InspectionAnswer,
+    InspectVersions,
+    SoughtVersion,
+)
+from dwd.meta.view import ControlView
+from dwd.objects.at_rest import ObjectKeys
+
+COMMAND_BYTES = 512 * KIB
+BATCH_OBJECT_BYTES = 256 * MIB
+
+
+class _EvenDisabled:
+    """Finds named keys as if all were enabled. Objects under a disabled key come back, and stay closed to clients."""
+
+    def __init__(self, view: ControlView) -> None:
+        self._view = view
+
+    def named_key(self, name: str) -> NamedKeyRow | None:
+        row = self._view.named_key(name)
+        return row and replace(row, standing=Standing.ENABLED)
+
+
+class Source:
+    """One restore, on any node. A plan has the job 0. `started` is when its first attempt was asked for."""
+
+    def __init__(
+        self, parts: DrContext, spec: RestoreSpec, view: View, *, job: JobId, started: Stamp, earlier: Earlier
+    ) -> None:
+        self.parts, self.spec, self.view = parts, spec, view
+        self.job, self.earlier = job, earlier
+        self.started = self.earlier.started or started
+        self._asked = started
+        self.keys = ObjectKeys(parts.ring, _EvenDisabled(parts.meta.view))
+        self._owners: dict[str, str] | None = None
+
+    def was_running(self, at: Stamp) -> bool:
+        """Returns whether this restore, or an earlier attempt at it, was under way then."""
+        return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
+
+    async def control(self) -> SavedControl:
+        """Returns control at the instant, with the buckets in the scope only."""
+        control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
+        buckets = {one.name: one for one in control.buckets}
+        if following := await self.view.next_control():  # control is archived some seconds after it changed
+            for one in (await asyncio.to_thread(from_json, SavedControl, following)).buckets:
+                known = buckets.get(one.name)
+                if (known.created if known else 0) < one.created <= self.view.stamp:
+                    buckets[one.name] = one
+        return replace(control, buckets=tuple(b for b in buckets.values() if self.spec.scope.bucket in {"", b.name}))
+
+    async def owner_of(self, bucket: str) -> str:
+        """Returns the owner of a saved bucket, or nothing where its settings were not archived yet."""
+        if self._owners is None:
+            self._owners = {saved.name: saved.owner for saved in (await self.control()).buckets}
+        return self._owners.get(bucket, "")
+
+    async def batches(self, after: VersionName | None = None) -> AsyncIterator[list[Item]]:
+        """Yields the items in order. Each batch is of one bucket and one shard, and fits one command."""
+        batch: list[Item] = []
+        place, weight, size = None, 0, 0
+        async for item in self._items(after):
+            here, more = (item.bucket, self.parts.meta.view.group_of(item.bucket, item.slot.key)), item.weight
+            full = len(batch) == PLACEMENTS_MAX or weight + more > COMMAND_BYTES or size >= BATCH_OBJECT_BYTES
+            # Ending early with a key keeps its versions in one command, and lets the cursor move.
+            enough = max(len(batch) / PLACEMENTS_MAX, weight / COMMAND_BYTES, size / BATCH_OBJECT_BYTES) > 3 / 4
+            if batch and (here != place or full or (enough and batch[-1].resume)):
+                yield batch
+                batch, weight, size = [], 0, 0
+            batch.append(item)
+            place, weight, size = here, weight + more, size + item.content.size
+        if batch:
+            yield batch
+
+    async def inspect(
+        self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
+    ) -> list[InspectedVersion]:
+        """Returns what the cluster has in these places. Raises Conflict NO_TRACKER once the tracker has ended.
+
+        A place that clients have emptied since an earlier attempt began counts as touched too.
+        """
+        found = await self._inspect(self.job, bucket, sought, whole=whole)
+        if deletions := self.earlier.tracker:
+            empty = [number for number, one in enumerate(found) if one.content is None and not one.touched]
+            before = await self._inspect(deletions, bucket, [sought[number] for number in empty], whole=False)
+            for number, one in zip(empty, before, strict=True):
+                if one.touched and one.content is None:
+                    found[number] = one
+        return found
+
+    async def _inspect(
+        self, tracker: JobId, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool
+    ) -> list[InspectedVersion]:
+        found: list[InspectedVersion] = []
+        while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
+            query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
+            answer = await self.parts.meta.following(partial(self._ask_first, query), deadline=self.parts.deadline())
+            if self.job and not answer.watching:
+                raise Conflict(NO_TRACKER, "the restore has ended in a shard", hint="start it again")
+            found += answer.found
+        return found
+
+    async def _ask_first(self, query: InspectVersions) -> InspectionAnswer:
+        """Asks the shard of the first key about its own keys. A split may have cut the batch since it was made."""
+        group_of = partial(self.parts.meta.view.group_of, query.bucket)
+        group = group_of(query.sought[0].slot.key)
+        own = tuple(takewhile(lambda one: group_of(one.slot.key) == group, query.sought))
+        return await self.parts.meta.read_group(group, replace(query, sought=own), deadline=self.parts.deadline())
+
+    def hidden_by(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
+        """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""
+        there = latest.content
+        if there is None or latest.touched:
+            return None
+        if latest.earlier and stamp_ms(there.modified) > stamp_ms(self.started):  # written while the job was queued
+            return None
+        rewritten = row.versioning is Versioning.OFF and there.modified != item.content.modified
+        return there.modified if rewritten or not look_alike(there, item.content) else None
+
+    async def _items(self, after: VersionName | None) -> AsyncIterator[Item]:
+        if self.spec.versions is VersionChoice.NONE:
+            return
+        chooser = Chooser(self.spec)
+        async for saved in self.view.versions(self.spec.scope, after=after):
+            for item in chooser.take(saved):
+                yield item
+        for item in chooser.finish():
+            yield item
+
+
+async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
+    """Returns the state that a wish names. Raises NotFound, Corrupt."""
+    scope = spec.scope if spec.scope.bucket else None
+    if not spec.backup:
+        return await reader.view_at(spec.at, policy=spec.policy, scope=scope)
+    manifest = await reader.manifest(spec.backup)
+    if scope and not manifest.scope.covers(scope.bucket, scope.prefix):
+        held = f"{manifest.scope.bucket}/{manifest.scope.prefix}"
+        raise NotFound(
+            "restore.not_in_backup", f"backup {manifest.id} holds only {held}", hint="name that as the scope"
+        )
+    return await reader.view(manifest)

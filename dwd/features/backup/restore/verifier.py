@@ -1,0 +1,196 @@
+"""Reads restored versions back, rows from their shard and bytes from the devices, and compares them with the backup.
+
+A version that was there before the restore, and cannot be read, is repaired in place.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.blocks.reader import KNOWN_DOWN
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion
+from dwd.features.backup.repository.core.content_root import content_root
+from dwd.features.backup.restore.core.items import Item, look_alike
+from dwd.features.backup.restore.history import Proof
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.version_writer import (
+    BLOCK_SECONDS,
+    BLOCKS_AT_ONCE,
+    ROOM_SECONDS,
+    VERSIONS_AT_ONCE,
+    VersionWriter,
+)
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.restore.commands import REPAIR_VERSION, InspectedVersion, SoughtVersion
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.at_rest import owner_of
+from dwd.regions.replication import payload_codec
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
+
+_log = structlog.get_logger("dwd.dr")
+
+BLOCKS_A_LOOK = 64
+
+
+class RestoreVerifier:
+    """Verifies one batch of one bucket. Raises Corrupt restore.unproven for a difference that no other writer made."""
+
+    def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
+        self._source, self._row, self._job, self._budget = source, row, job, budget
+        self._parts = source.parts
+        self._repaired = 0
+        self.deleted: list[Item] = []
+
+    async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
+        """Verifies the items, and returns the proof with them added."""
+        found = await self._source.inspect(self._row.name, [item.itself for item in items], whole=True)
+        proven: list[SavedVersion] = []
+        kept: list[Item] = []
+
+        async def judge(pair: tuple[Item, InspectedVersion]) -> None:
+            item, there = pair
+            if there.touched:
+                if there.content is None:
+                    self.deleted.append(item)
+                return
+            if _has_bytes(item, there):
+                back = await self._checked(item, item.itself, there)
+                if back and _has_row(item, there):
+                    proven.append(back)
+                elif back:
+                    kept.append(item)
+            elif there.earlier:
+                kept.append(item)
+            else:
+                raise _unproven(item, "is missing" if there.content is None else "has another row than was saved")
+
+        await for_each_concurrent(zip(items, found, strict=True), judge, at_once=VERSIONS_AT_ONCE)
+        if self._source.spec.overwrite:
+            await self._prove_latest([item for item in items if item.resume])
+        return replace(
+            proof,
+            proven=proof.proven + len(proven),
+            proven_bytes=proof.proven_bytes + sum(one.content.size for one in proven),
+            repaired=proof.repaired + self._repaired,
+            kept=proof.kept + len(kept),
+            spared=proof.spared + len(items) - len(proven) - len(kept),
+            restored_root=content_root(proven, proof.restored_root),
+        )
+
+    async def _prove_latest(self, heads: Sequence[Item]) -> None:
+        found = await self._source.inspect(self._row.name, [item.latest for item in heads], whole=True)
+        for item, there in zip(heads, found, strict=True):
+            if self._source.hidden_by(item, there, self._row):
+                raise _unproven(item, "is hidden by another version")
+            copied = there.content is not None and there.content.modified != item.content.modified
+            if copied and not there.earlier and not there.touched:
+                await self._checked(item, item.latest, there)
+
+    async def _checked(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
+        """Returns the version as it was read back, or None where a client changed it during the reading."""
+        unreadable = False
+        try:
+            back = await self._read_back(item, there)
+            saved = tuple(replace(block, blob=b"") for block in item.saved.blocks)
+            if (back.inline, back.blocks, back.content.sealing) == (item.saved.inline, saved, item.content.sealing):
+                return back
+            what = "has other bytes than were saved"
+        except (Corrupt, NotFound, Unavailable) as error:
+            if isinstance(error, Unavailable) and not (error.fields.get(KNOWN_DOWN) and self._may_repair(there)):
+                raise Unavailable(error.code, f"{item} cannot be read back: {error.message}") from error
+            what, unreadable = f"cannot be read: {error.message}", True
+        (again,) = await self._source.inspect(self._row.name, [sought], whole=True)
+        if again.touched:
+            return None
+        if again != there:
+            raise Unavailable("restore.moved", f"the blocks of {item} moved while they were read")
+        if unreadable and self._may_repair(there):
+            return await self._repair(item, there)
+        raise _unproven(item, what)
+
+    def _may_repair(self, there: InspectedVersion) -> bool:
+        return there.earlier and self._parts.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
+
+    async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
+        """Writes the saved bytes under the row as it is now, with its tags and its lock, and reads them back."""
+        present = replace(there.content or item.content, sealing=item.content.sealing)
+        await VersionWriter(self._source, self._row, self._job.shard, self._budget).repair(
+            replace(item, content=present)
+        )
+        (after,) = await self._source.inspect(self._row.name, [item.itself], whole=True)
+        if after.touched:
+            return None
+        if after.earlier:
+            raise _unproven(item, "cannot be read, and its shard refused the repair")
+        _log.warning("an unreadable version was repaired from a backup", bucket=item.bucket, key=item.slot.key)
+        self._repaired += 1
+        return await self._checked(item, item.itself, after)
+
+    async def _read_back(self, item: Item, there: InspectedVersion) -> SavedVersion:
+        keys, row, key = self._source.keys, self._row, item.slot.key
+        content, inline = there.content, there.inline
+        if content is None:
+            raise _unproven(item, "is missing")
+        if inline is not None:
+            inline = bytes(keys.bucket(row).inline.open(inline, context=owner_of(row.name, key)))
+        blocks: dict[int, SavedBlock] = {}
+
+        async def read(placed: PlacedBlock) -> None:
+            blocks[placed.offset] = await self._block(placed)
+
+        page = there.blocks
+        while page:
+            await for_each_concurrent(page, read, at_once=min(len(page), BLOCKS_AT_ONCE))
+            await self._job.report()
+            if page[-1].end >= content.size:
+                break
+            query = GetObject(bucket=row.name, key=key, version=there.name, offset=page[-1].end, limit=BLOCKS_A_LOOK)
+            page = (await self._parts.meta.read(query, deadline=self._parts.deadline())).blocks
+        return SavedVersion(
+            name=item.saved.name,
+            content=payload_codec.bare_content(keys, row, key, content),
+            inline=inline,
+            blocks=tuple(blocks[offset] for offset in sorted(blocks)),
+        )
+
+    async def _block(self, placed: PlacedBlock) -> SavedBlock:
+        parts = self._parts
+        async with self._budget.holding(placed.content.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
+            piece = await payload_codec.read_extent(parts.objects, placed, deadline=parts.deadline(BLOCK_SECONDS))
+            return SavedBlock(
+                blob=b"",
+                length=len(piece.data),
+                crc32c=await asyncio.to_thread(crc32c, piece.data),
+                plain=piece.plain,
+                packing=piece.packing,
+                within=placed.within,
+                salt=placed.salt,
+            )
+
+
+def _has_bytes(item: Item, there: InspectedVersion) -> bool:
+    """Returns whether it is the saved version. Its tags and its lock may have changed since."""
+    found, wanted = there.content, item.content
+    if found is None or there.name != item.slot.name:
+        return False
+    return replace(found, headers=wanted.headers, lock=wanted.lock, sealing=wanted.sealing) == wanted
+
+
+def _has_row(item: Item, there: InspectedVersion) -> bool:
+    found = there.content
+    return found is not None and found.lock == item.content.lock and look_alike(found, item.content)
+
+
+def _unproven(item: Item, what: str) -> DwError:
+    hint = "start the restore again, which repairs what cannot be read, or restore beside it with --to-bucket"
+    return Corrupt("restore.unproven", f"{item} {what}", hint=hint)

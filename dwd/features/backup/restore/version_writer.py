@@ -1,0 +1,172 @@
+"""Writes the blocks of saved versions to this cluster's devices, and commits the versions to their shard.
+
+Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from itertools import islice
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.ids import GroupId
+from dwd.features.backup.core.saved import SavedBlock
+from dwd.features.backup.restore.core.items import Item, laid_out
+from dwd.features.backup.restore.source import Source
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.replication.commands import StageRemote
+from dwd.meta.core.shard.replication.queries import GetArrived
+from dwd.meta.core.shard.replication.rows import Content
+from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
+from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, VersionPlacement, staging_dot
+from dwd.meta.jobs.kinds import LeaseLost
+from dwd.objects.at_rest import owner_of
+from dwd.objects.core.headers import decode_more
+from dwd.objects.upload import Target, may_have_happened
+from dwd.regions.replication import payload_codec
+from dwd.regions.replication.messages import Piece
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
+
+VERSIONS_AT_ONCE = 8
+BLOCKS_AT_ONCE = 4
+"""The number of blocks of one version that are stored concurrently."""
+BLOCK_SECONDS = 120.0
+ROOM_SECONDS = 600.0
+_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
+
+Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
+
+
+class VersionWriter:
+    """Writes one batch of one bucket. `budget` limits the block bytes that all restores on a node hold in memory."""
+
+    def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
+        self._source, self._row, self._propose, self._budget = source, row, propose, budget
+        self._parts = source.parts
+        self._unnamed: set[StoredBlock] = set()
+
+    async def fill(self, items: Sequence[Item]) -> None:
+        """Restores the items whose version slots are empty."""
+        found = await self._source.inspect(self._row.name, [item.itself for item in items])
+        pairs = zip(items, found, strict=True)
+        await self._place([(item, 0) for item, there in pairs if there.content is None and not there.touched])
+
+    async def overwrite(self, items: Sequence[Item]) -> None:
+        """Makes the latest saved version of each key the one that clients see."""
+        heads = [item for item in items if item.resume]
+        found = await self._source.inspect(self._row.name, [item.latest for item in heads])
+        hiding = (self._source.hidden_by(item, there, self._row) for item, there in zip(heads, found, strict=True))
+        await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
+
+    async def repair(self, item: Item) -> None:
+        """Rewrites a version's data. The item must match the version's row in every detail."""
+        await self._place([(item, 0)], repairs=True)
+
+    async def _place(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
+        if not due:
+            return
+        row, placements = self._row, list[VersionPlacement]()
+
+        async def prepare(one: tuple[Item, int]) -> None:
+            placements.append(replace(await self._placement(*one), repairs=repairs))
+
+        try:
+            await for_each_concurrent(due, prepare, at_once=VERSIONS_AT_ONCE)
+            command = PlaceVersions(
+                job=self._source.job,
+                bucket=row.name,
+                bucket_epoch=row.epoch,
+                versioning=row.versioning,
+                placements=tuple(placements),
+            )
+            await self._name(due[0][0], command, {one.block for one in placements if one.block})
+        finally:
+            if self._unnamed:
+                self._parts.objects.blocks.discard(list(self._unnamed))
+                self._unnamed.clear()
+
+    async def _placement(self, item: Item, over: int) -> VersionPlacement:
+        content, inline = own_form(self._source, self._row, item)
+        target, blocks = Target(self._row, item.slot.key, decode_more(content.headers).storage_class), item.saved.blocks
+        block = None
+        if len(blocks) == 1 and not content.parts and not blocks[0].salt:
+            block = await self._store(target, blocks[0])
+        elif blocks:
+            await self._stage(item, target, over=bool(over))
+        return VersionPlacement(
+            slot=item.slot, content=content, inline=inline, block=block, storage_class=target.storage_class, over=over
+        )
+
+    async def _stage(self, item: Item, target: Target, *, over: bool) -> None:
+        job, row = self._source.job, self._row
+        dot = staging_dot(job, over=over)
+        query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
+        arrived = await self._parts.meta.read_group(self._group(item), query, deadline=self._parts.deadline())
+        left = (one for one in laid_out(item.saved) if one[0] >= arrived.offset)
+        stored: dict[int, StoredBlock] = {}
+
+        async def store(one: tuple[int, int, SavedBlock]) -> None:
+            stored[one[0]] = await self._store(target, one[2])
+
+        while window := list(islice(left, BLOCKS_AT_ONCE)):
+            await for_each_concurrent(window, store, at_once=len(window))
+            for offset, part, saved in window:
+                piece = StageRemote(
+                    bucket=row.name,
+                    key=item.slot.key,
+                    bucket_epoch=row.epoch,
+                    slot=item.slot.name,
+                    dot=dot,
+                    part=part,
+                    within=saved.within,
+                    block=stored.pop(offset),
+                    salt=saved.salt,
+                    storage_class=target.storage_class,
+                )
+                await self._name(item, StageSaved(job=job, piece=piece), {piece.block})
+
+    async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
+        parts = self._parts
+        async with self._budget.holding(block.length, deadline=parts.deadline(ROOM_SECONDS), line=self):
+            piece = await fetch(self._source, block)
+            stored = await payload_codec.store_piece(
+                parts.objects, target, piece, deadline=parts.deadline(BLOCK_SECONDS)
+            )
+            self._unnamed.add(stored)
+        return stored
+
+    async def _name(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
+        """Proposes a command. Releases its blocks only if the command certainly had no effect."""
+        self._unnamed -= blocks
+        try:
+            await self._propose(self._group(item), command)
+        except DwError as error:
+            if not may_have_happened(error) and not isinstance(error, LeaseLost):
+                self._unnamed |= blocks
+            if isinstance(error, Conflict) and error.code in _PASSING:
+                raise Unavailable(error.code, error.message) from error
+            raise
+
+    def _group(self, item: Item) -> GroupId:
+        return self._parts.meta.view.group_of(item.bucket, item.slot.key)
+
+
+def own_form(source: Source, row: BucketRow, item: Item) -> tuple[Content, bytes | None]:
+    """Returns content and inline bytes under this cluster's keys."""
+    key, inline = item.slot.key, item.saved.inline
+    if inline is not None:
+        inline = source.keys.bucket(row).inline.seal(inline, context=owner_of(row.name, key))
+    return payload_codec.own_content(source.keys, row, key, item.content), inline
+
+
+async def fetch(source: Source, block: SavedBlock) -> Piece:
+    """Reads a block from the repository. Raises Corrupt, and what its target raises."""
+    data = await source.view.block(block)
+    return Piece(
+        data=data, wire_packing=0, length=block.length, crc32c=block.crc32c, plain=block.plain, packing=block.packing
+    )

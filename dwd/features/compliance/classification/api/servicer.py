@@ -1,0 +1,195 @@
+"""The DataClasses service: labels, retentions, holds, proposals, certificates of disposal, and cryptography."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Sequence
+from operator import attrgetter
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.plugins.access import ADMINS, denied
+from dwd.base import subjects
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.classification import UNCLASSIFIED, Hold, Retention, parse_class
+from dwd.base.remarks import without_secrets
+from dwd.base.units import first_few
+from dwd.features.compliance.classification.api import messages
+from dwd.features.compliance.classification.api.crypto import crypto_status
+from dwd.features.compliance.classification.classifier import Change, Classifier
+from dwd.features.compliance.classification.core.changes import (
+    Selector,
+    check_hold_name,
+    check_reason,
+    check_retention,
+    differences,
+)
+from dwd.features.compliance.classification.disposal.certificates import Certificates
+from dwd.features.compliance.classification.proposals import Proposals
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.events import record
+from dwd.net.rpc.guard import peer_of
+from dwd.objects.context import converted
+from dwd.pb.admin.v1 import classes_pb2 as pb
+from dwd.pb.admin.v1 import classes_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+NO_CLASS = "none"
+DISPOSALS_MAX = 1_000
+
+
+class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        classes_pb2_grpc.add_DataClassesServicer_to_server(self, server)
+
+    async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
+        classifier, view = self._classifier(), self._context.meta.view
+        found = await classifier.classified(request.bucket)
+        cluster = messages.bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
+        reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
+        for one, row in await converted((messages.bucket_classes(*one), view.bucket(one[0])) for one in found.items()):
+            (reply.buckets if row else reply.deleted_buckets).append(one)
+        return reply
+
+    async def Classify(self, request: pb.ClassifyRequest, context: Context) -> pb.ClassChanges:
+        changes = await self._classify(self._classifier(), request, context)
+        return await self._told(changes, request.reason, context, protects=not request.lower)
+
+    async def SetClassRetention(self, request: pb.SetClassRetentionRequest, context: Context) -> pb.ClassChanges:
+        changes = await self._retain(self._classifier(), request)
+        return await self._told(changes, request.reason, context, protects=not request.shorten)
+
+    async def PlaceLegalHold(self, request: pb.PlaceLegalHoldRequest, context: Context) -> pb.ClassChanges:
+        return await self._told(await self._place(self._classifier(), request, context), request.reason, context)
+
+    async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
+        check_reason(request.reason)
+        return await self._told(await self._classifier().release(request.name), request.reason, context, protects=False)
+
+    async def PlanClassChange(self, request: pb.PlanClassChangeRequest, context: Context) -> pb.ClassChanges:
+        classifier = Classifier(self._context.regions.objects, preview=True)
+        match request.WhichOneof("change"):
+            case "classify":
+                return messages.class_changes(await self._classify(classifier, request.classify, context))
+            case "retain":
+                return messages.class_changes(await self._retain(classifier, request.retain))
+            case "hold":
+                return messages.class_changes(await self._place(classifier, request.hold, context))
+            case _:
+                raise InvalidArgument("classification.no_change", "no change is named", hint="name one of the three")
+
+    async def ListClassProposals(
+        self, request: pb.ListClassProposalsRequest, context: Context
+    ) -> pb.ListClassProposalsReply:
+        found = [one for one in await self._proposals().all() if request.dismissed or not one.dismissed_by]
+        return pb.ListClassProposalsReply(proposals=map(messages.class_proposal, found))
+
+    async def DecideClassProposal(self, request: pb.DecideClassProposalRequest, context: Context) -> pb.ClassChanges:
+        proposals = self._proposals()
+        proposal = await proposals.require(request.name)
+        if not request.accept:
+            await proposals.close(proposal, dismissed_by=str(peer_of(context)))
+            return pb.ClassChanges()
+        at = Selector(prefix=proposal.prefix)
+        changes = await self._classifier().label(proposal.bucket, at, proposal.data_class, lower=False)
+        await proposals.close(proposal)
+        return await self._told(changes, f"proposal {proposal.name}", context)
+
+    async def ListDisposals(self, request: pb.ListDisposalsRequest, context: Context) -> pb.ListDisposalsReply:
+        newest: list[pb.DisposalCertificate] = []
+        async for one in self._certificates().each():
+            newest.append(messages.disposal_certificate(one, whole=False))
+            if len(newest) == 2 * DISPOSALS_MAX:
+                newest = heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms"))
+        return pb.ListDisposalsReply(disposals=heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms")))
+
+    async def GetDisposal(self, request: pb.GetDisposalRequest, context: Context) -> pb.DisposalCertificate:
+        return messages.disposal_certificate(await self._certificates().require(request.job), whole=True)
+
+    async def GetCrypto(self, request: pb.GetCryptoRequest, context: Context) -> pb.CryptoStanding:
+        return await crypto_status(self._context)
+
+    async def _classify(self, classifier: Classifier, request: pb.ClassifyRequest, context: Context) -> list[Change]:
+        if request.lower:
+            if (role := self._context.role_of(peer_of(context))) not in ADMINS:
+                raise denied(role, "cannot lower a data class", ADMINS)
+            check_reason(request.reason)
+        named = request.label.data_class
+        data_class = None if named == NO_CLASS else parse_class(named)
+        return await classifier.label(
+            request.bucket, messages.selector_of(request.label), data_class, lower=request.lower
+        )
+
+    async def _retain(self, classifier: Classifier, request: pb.SetClassRetentionRequest) -> list[Change]:
+        if request.shorten:
+            check_reason(request.reason)
+        retention = Retention(
+            data_class=parse_class(request.data_class),
+            seconds=check_retention(request.seconds),
+            everywhere=not request.bucket,
+        )
+        return await classifier.retain(request.bucket, retention, shorten=request.shorten)
+
+    async def _place(self, classifier: Classifier, request: pb.PlaceLegalHoldRequest, context: Context) -> list[Change]:
+        hold = Hold(
+            name=check_hold_name(request.name),
+            data_class=parse_class(request.data_class),
+            everywhere=not request.bucket,
+            placed_by=str(peer_of(context)),
+            placed_unix_ms=self._context.clock.unix_ms(),
+            reason=check_reason(request.reason),
+        )
+        return await classifier.place(request.bucket, hold)
+
+    async def _told(
+        self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
+    ) -> pb.ClassChanges:
+        """Records an event for each bucket that changed."""
+        for one in (one for one in changes if one.before != one.after):
+            gains, losses = differences(one.before, one.after), differences(one.after, one.before)
+            what = " and ".join(filter(None, (gains and f"gained {gains}", losses and f"lost {losses}")))
+            event = RecordEvent(
+                kind="class.changed",
+                text=mask_card_numbers(
+                    f"Bucket {one.bucket} {what}" + (f": {without_secrets(reason)}" if reason else "")
+                ),
+                about=(subjects.bucket(one.bucket),),
+                by=str(peer_of(context)),
+            )
+            await record(self._context.meta, event, deadline=self._context.deadline())
+        reply = messages.class_changes(changes)
+        if protects:
+            reply.warnings.extend(self._regions_warning(changes))
+        return reply
+
+    def _regions_warning(self, changes: Sequence[Change]) -> list[str]:
+        """A hold takes effect here without the other regions, so that a lost one cannot prevent it."""
+        view = self._context.meta.view
+        if (federation := view.federation()) is None:
+            return []
+        kept = [view.replication(one.bucket) for one in changes if one.after.keeps]
+        names = [peer.name for peer in federation.peers() if any(one.holds(peer) for one in kept)]
+        warning = (
+            f"the data can still be deleted in {first_few(names)} until this change arrives there, and a region that "
+            "is cut off gets it only when it is back; check with `dwctl compliance classes` in each region"
+        )
+        return [warning] if names else []
+
+    def _classifier(self) -> Classifier:
+        return Classifier(self._context.regions.objects)
+
+    def _proposals(self) -> Proposals:
+        return Proposals(self._context.meta, self._context.clock)
+
+    def _certificates(self) -> Certificates:
+        return Certificates(self._context.meta, self._context.clock)

@@ -1,0 +1,209 @@
+"""Changes the labels, retentions and legal holds of single buckets, including deleted ones, and of all buckets.
+
+Every change names the document that it replaces, so that two operators cannot undo each other. A change to several
+buckets is validated for all of them first, and then applied one by one. It can be repeated if it is interrupted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Busy, Conflict, NotFound, SafetyRefused
+from dwd.base.formats.classification import (
+    ALL_BUCKETS,
+    CLASSIFICATION,
+    RECORD_KIND,
+    RECORDS_VERSION,
+    UNCLASSIFIED,
+    VERSION,
+    Classification,
+    DataClass,
+    Hold,
+    Retention,
+    decode_classification,
+    encode_classification,
+)
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.strong_buckets import not_offered
+from dwd.base.work import collect
+from dwd.features.compliance.classification.core import changes
+from dwd.features.compliance.classification.core.changes import Selector
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.records import Records, until_uncontended
+from dwd.net.middleware.current import changed
+from dwd.objects.context import Context, fresh_bucket
+from dwd.objects.core.object_lock import LockRule, encode_rule
+from dwd.objects.documents import keep_document, kept_document, require_known
+from dwd.runtime.turns import in_turns
+
+ATTEMPTS = 10
+CALL_SECONDS = 20.0
+Edit = Callable[[Classification], Classification]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    bucket: str
+    before: Classification
+    after: Classification
+    gains_lock: bool
+    """The change enables versioning and object lock on the bucket. Neither can be undone."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Stored:
+    """A stored classification: the document of a bucket's `row`, or else a control record with that `revision`."""
+
+    value: Classification
+    row: BucketRow | None = None
+    document: bytes = b""
+    revision: int = ABSENT
+
+
+class Classifier:
+    """With `preview` it says what would change, and changes nothing.
+
+    Every change raises NotFound objects.no_such_bucket, and Unavailable while an upgrade is under way.
+    """
+
+    def __init__(self, context: Context, *, preview: bool = False) -> None:
+        self._context, self._preview = context, preview
+        self._records = Records(RECORD_KIND, Classification, meta=context.meta, clock=context.clock)
+
+    async def classified(self, bucket: str = "") -> dict[str, Classification]:
+        """Returns the classification of that bucket, or of all that have one. Deleted buckets are among them."""
+        if bucket == ALL_BUCKETS:
+            raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="name one bucket")
+        if bucket:
+            return {bucket: (await self._stored(bucket)).value}
+        await self._context.meta.refresh_view(deadline=self._soon())
+        kept = {one.name: one.value async for one in self._records.each() if one.name != ALL_BUCKETS}
+        view = self._context.meta.view
+        found = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
+        return (kept if self._has_records() else {}) | dict(await in_turns(collect(found, 16)))
+
+    async def for_all_buckets(self) -> Classification:
+        """Returns the retentions and legal holds that a bucket inherits with their class."""
+        return changes.adopting((await self._stored(ALL_BUCKETS)).value, (await self.classified()).values())
+
+    async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
+        """Raises as `changes.labelled` does."""
+        _ = await self.classified(bucket)  # refuses a name that is no bucket's
+        cluster = await self.for_all_buckets()
+
+        def edit(old: Classification) -> Classification:
+            return changes.inheriting(old, changes.labelled(old, at, data_class, lower=lower), [cluster])
+
+        return await self._change([bucket], edit)
+
+    async def retain(self, bucket: str, retention: Retention, *, shorten: bool) -> list[Change]:
+        """Raises SafetyRefused classification.shortening; NotFound classification.nothing_classified."""
+
+        def edit(old: Classification) -> Classification:
+            if changes.shortens(old, retention) and not shorten:
+                message = f"that would shorten the retention of {retention.data_class}"
+                raise SafetyRefused("classification.shortening", message, hint="say --shorten and --reason")
+            return changes.with_retention(old, retention)
+
+        return await self._change(await self._having(retention.data_class, bucket), edit, everywhere=not bucket)
+
+    async def place(self, bucket: str, hold: Hold) -> list[Change]:
+        """Raises NotFound classification.nothing_classified."""
+        buckets = await self._having(hold.data_class, bucket)
+        return await self._change(buckets, lambda old: changes.with_hold(old, hold), everywhere=not bucket)
+
+    async def release(self, name: str) -> list[Change]:
+        """Raises NotFound classification.no_such_hold."""
+        held = [bucket for bucket, one in (await self.classified()).items() if name in {h.name for h in one.holds}]
+        if not held and name not in {one.name for one in (await self.for_all_buckets()).holds}:
+            message = f"there is no hold {name[:64]!r}"
+            raise NotFound("classification.no_such_hold", message, hint="see `dwctl compliance classes`")
+        return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
+
+    async def _having(self, data_class: DataClass, bucket: str) -> list[str]:
+        """A retention for all buckets can be changed also while no bucket has its class."""
+        found = [name for name, one in (await self.classified(bucket)).items() if data_class in one.possible()]
+        if not found and (bucket or not (await self.for_all_buckets()).seconds_of(data_class)):
+            raise NotFound(
+                "classification.nothing_classified",
+                f"nothing {f'in bucket {bucket} ' if bucket else ''}has the class {data_class}",
+                hint=f"first say `dwctl compliance classify {bucket or 'BUCKET'} {data_class}`",
+            )
+        return found
+
+    async def _change(self, buckets: Sequence[str], edit: Edit, *, everywhere: bool = False) -> list[Change]:
+        require_known(self._context, VERSION)
+        judged = [(await self._judge(bucket, edit))[0] for bucket in buckets]
+        if everywhere:
+            _ = edit(await self.for_all_buckets())
+        if self._preview:
+            return judged
+        if self._has_records():
+            await self._adopt()
+            if everywhere:
+                _ = await self._make(ALL_BUCKETS, edit)
+        return [replace(one, after=await self._make(one.bucket, edit)) for one in judged]
+
+    async def _adopt(self) -> None:
+        """Copies into the cluster's record what an earlier release stored only in buckets, before a change drops it."""
+
+        async def attempt() -> None:
+            old = await self._stored(ALL_BUCKETS)
+            if (new := changes.adopting(old.value, (await self.classified()).values())) != old.value:
+                await self._records.put(ALL_BUCKETS, new, expected=old.revision)
+
+        await until_uncontended("the retentions and holds for all buckets", attempt)
+
+    async def _judge(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
+        old = await self._stored(bucket)
+        after = edit(old.value)
+        if after.keeps and self._context.meta.view.pact(bucket):
+            raise not_offered(bucket, "retention and legal holds")
+        gains_lock = after.keeps and old.row is not None and not old.row.object_lock
+        return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old
+
+    async def _make(self, bucket: str, edit: Edit) -> Classification:
+        context = self._context
+        for _ in range(ATTEMPTS):
+            change, old = await self._judge(bucket, edit)
+            if change.gains_lock:
+                await keep_document(context, bucket, VERSIONING, ENABLED, deadline=self._soon())
+                await keep_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._soon())
+            try:  # also where nothing changes: an earlier try may not have reached all shards
+                await self._write(change, old)
+            except Conflict as error:
+                if error.code not in {"meta.document_changed", "meta.bucket_stale", "meta.record_changed"}:
+                    raise
+            else:
+                return change.after
+        raise Busy("classification.contended", f"others keep changing the classes of {bucket}", hint="try again")
+
+    async def _write(self, change: Change, old: _Stored) -> None:
+        name, new = change.bucket, encode_classification(change.after)
+        if old.row is not None:
+            await keep_document(self._context, name, CLASSIFICATION, new, replaces=old.document, deadline=self._soon())
+        else:  # control removes a record that has become empty
+            await self._records.put(name, change.after, expected=old.revision)
+            changed(
+                f"{CLASSIFICATION} of {name}",
+                *(changes.differences(UNCLASSIFIED, one) for one in (old.value, change.after)),
+            )
+
+    async def _stored(self, name: str) -> _Stored:
+        kept = await self._records.find(name) if self._has_records() else None
+        if kept is not None:
+            return _Stored(value=kept.value, revision=kept.revision)
+        if name == ALL_BUCKETS:
+            return _Stored(value=UNCLASSIFIED)
+        row = await fresh_bucket(self._context, name, deadline=self._soon())
+        document = await kept_document(self._context, name, CLASSIFICATION, deadline=self._soon())
+        return _Stored(value=decode_classification(document), row=row, document=document)
+
+    def _has_records(self) -> bool:
+        return self._context.meta.version(CONTROL_GROUP) >= RECORDS_VERSION
+
+    def _soon(self) -> float:
+        return self._context.clock.monotonic() + CALL_SECONDS

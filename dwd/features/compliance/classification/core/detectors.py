@@ -1,0 +1,66 @@
+"""Recognises sensitive data by the first bytes of an object.
+
+Only detectors that are seldom wrong stand here: each needs a check digit, a magic number or a telling word beside a
+value. `python -m perf.bench_detectors` counts what they flag in files that hold no such data.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+from dwd.base.formats.classification import DataClass
+from dwd.base.units import KIB
+from dwd.features.compliance.classification.core.card_scanner import CardScanner
+
+SAMPLE_BYTES = 64 * KIB
+CARDS = "card number"
+
+_HL7 = re.compile(rb"\x0b?MSH\|\^~\\&[|#]")
+_FHIR = re.compile(rb'"resourceType"\s{0,8}:\s{0,8}"Patient"')
+_FHIR_PERSON = re.compile(rb'"birthDate"\s{0,8}:\s{0,8}"\d{4}')
+_SSN = re.compile(
+    rb"(?:\bssn|social security(?: number)?)\W{1,8}(?!000|666|9)\d{3}-(?!00)\d\d-(?!0000)\d{4}(?![\d-])", re.IGNORECASE
+)
+_IBAN = re.compile(rb"\b([A-Z]{2})\d\d(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?\b")
+_IBAN_LENGTHS = {b"NO": 15, b"BE": 16, b"DK": 18, b"FI": 18, b"NL": 18, b"AT": 20, b"LU": 20, b"CH": 21, b"DE": 22}
+_IBAN_LENGTHS |= {b"GB": 22, b"IE": 22, b"CZ": 24, b"ES": 24, b"SE": 24, b"PT": 25, b"FR": 27, b"IT": 27, b"PL": 28}
+_PRIVATE_KEY = re.compile(rb"-----BEGIN (?:RSA |EC |DSA |OPENSSH )?PRIVATE KEY-----(?:\r?\n|\\n)[A-Za-z0-9+/]{60}")
+
+
+@dataclass(frozen=True, slots=True)
+class Detector:
+    name: str
+    proposes: DataClass
+    finds: Callable[[bytes], object]
+
+
+def _has_iban(sample: bytes) -> bool:
+    """Source: ISO 13616. With its first four characters moved to the end, the number leaves 1 when divided by 97."""
+    for found in _IBAN.finditer(sample):
+        text = found[0].replace(b" ", b"").decode()
+        if len(text) == _IBAN_LENGTHS.get(found[1]):
+            number = "".join(str(int(one, 36)) for one in text[4:] + text[:4])
+            if int(number) % 97 == 1:
+                return True
+    return False
+
+
+DETECTORS = (
+    Detector("DICOM image", DataClass.PHI, lambda sample: sample[128:134] == b"DICM\x02\x00"),
+    Detector("HL7 message", DataClass.PHI, lambda sample: _HL7.match(sample) and re.search(rb"[\r\n]PID\|", sample)),
+    Detector("FHIR patient", DataClass.PHI, lambda sample: _FHIR.search(sample) and _FHIR_PERSON.search(sample)),
+    Detector("social security number", DataClass.CONFIDENTIAL, _SSN.search),
+    Detector("IBAN", DataClass.CONFIDENTIAL, _has_iban),
+    Detector("private key", DataClass.CONFIDENTIAL, _PRIVATE_KEY.search),
+)
+
+
+def detect(sample: bytes, *, whole: bool, allowed: Collection[str] = ()) -> dict[str, DataClass]:
+    """Returns the names of the detectors that fire, each with its class. `whole`: nothing follows the sample."""
+    found = {one.name: one.proposes for one in DETECTORS if one.finds(sample)}
+    scanner = CardScanner(allowed)
+    if scanner.feed(sample) or (whole and scanner.end()):
+        found[CARDS] = DataClass.PCI
+    return found

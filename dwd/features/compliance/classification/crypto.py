@@ -1,0 +1,128 @@
+"""Checks the cluster's keys against the policy on cryptography, and tells what each library in this process is."""
+
+from __future__ import annotations
+
+import platform
+import ssl
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.crypto_policy import AGE_DAYS_MAX, KeyKind, Library
+from dwd.base.errors import PermissionDenied
+from dwd.base.formats.compliance import Framework
+from dwd.base.ids import stamp_ms
+from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.units import DAY_MS
+from dwd.features.compliance.classification.rotations import rotated_unix_ms
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import AccessKeyRow, Standing
+from dwd.net.keys.fips import Provider
+from dwd.net.middleware.request import Interface, Request
+from dwd.net.pki.renewal import Life
+
+KEY_TOO_OLD = "crypto.key_too_old"
+_WITH_KEYS = frozenset({Interface.S3, Interface.POSTGRES})
+RENEWALS = {
+    KeyKind.KEYRING: "say `dwctl keyring rotate`",
+    KeyKind.ACCESS_KEY: "make a new key with `dwctl key create`, and delete the old one",
+    KeyKind.CERTIFICATE: "shorten the times in [identity] of dwd.toml, and renew it",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Age:
+    """The age of one key, or for how long a certificate is valid."""
+
+    kind: KeyKind
+    name: str
+    days: int
+
+    @property
+    def too_old(self) -> bool:
+        return self.days > AGE_DAYS_MAX[self.kind]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LibraryFacts:
+    library: Library
+    version: str
+    serves: str
+    in_provider: bool = False
+    """OpenSSL's FIPS provider carries out its work."""
+
+
+class KeyAges:
+    """Everything comes from this node's copy of control. `certificate` tells the life of this node's."""
+
+    def __init__(self, meta: MetaClient, clock: Clock, certificate: Callable[[], Life]) -> None:
+        self._meta, self._clock, self._certificate = meta, clock, certificate
+
+    def oldest(self) -> Iterator[Age]:
+        """Yields the keyring, the oldest access key that works, and the certificates that last longest."""
+        view, now = self._meta.view, self._clock.unix_ms()
+        if (cluster := view.topology().cluster) is not None:
+            since = rotated_unix_ms(self._meta, self._clock) or stamp_ms(cluster.created)
+            yield Age(kind=KeyKind.KEYRING, name=f"version {cluster.keyring_version}", days=(now - since) // DAY_MS)
+        if (key := view.oldest_access_key()) is not None:
+            yield _age_of(key, now)
+        yield self.of_certificate()
+        operators = [one for one in view.operators().operators if one.standing is Standing.ENABLED]
+        if last := max(operators, key=lambda one: one.expires_unix_ms, default=None):
+            days = max(0, last.expires_unix_ms - now) // DAY_MS
+            yield Age(kind=KeyKind.CERTIFICATE, name=f"of operator {last.name}", days=days)
+
+    def of_certificate(self) -> Age:
+        life = self._certificate()
+        return Age(kind=KeyKind.CERTIFICATE, name="of a node", days=(life.ends_unix_ms - life.begins_unix_ms) // DAY_MS)
+
+    def check(self, request: Request) -> None:
+        """A check of the doors: where ISO 27001 holds, it refuses an access key that is too old."""
+        if request.door in _WITH_KEYS and request.credential:
+            key = self._meta.view.access_key(request.credential).key
+            if key is not None:
+                self.require_young(key, request.bucket)
+
+    def require_young(self, key: AccessKeyRow, bucket: str) -> None:
+        """Raises PermissionDenied crypto.key_too_old."""
+        days = AGE_DAYS_MAX[KeyKind.ACCESS_KEY]
+        if (self._clock.unix_ms() - stamp_ms(key.created)) // DAY_MS <= days:
+            return
+        if Framework.ISO27001 in frameworks_of(self._meta.view.topology(), bucket):
+            message = f"this access key is older than the {days} days that the policy on cryptography allows"
+            raise PermissionDenied(KEY_TOO_OLD, message, hint=RENEWALS[KeyKind.ACCESS_KEY])
+
+
+def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
+    """`provider` is that of Python's OpenSSL. No other library is said to use it, for that cannot be seen."""
+    import cryptography  # noqa: PLC0415 - only this verb needs their versions
+    import grpc  # noqa: PLC0415
+    from cryptography.hazmat.backends.openssl import backend  # noqa: PLC0415
+
+    return (
+        LibraryFacts(
+            library=Library.OPENSSL,
+            version=ssl.OPENSSL_VERSION,
+            serves="TLS of S3, REST and calls out; SHA-256 and HMAC",
+            in_provider=provider is not None and not provider.passed_by,
+        ),
+        LibraryFacts(
+            library=Library.CRYPTOGRAPHY,
+            version=f"{cryptography.__version__} with {backend.openssl_version_text()}",
+            serves="encryption at rest, certificates, signatures",
+        ),
+        LibraryFacts(
+            library=Library.GRPC,
+            version=f"{grpc.__version__}, whose wheels bundle BoringSSL",
+            serves="TLS between nodes, regions and dwctl",
+        ),
+        LibraryFacts(
+            library=Library.PYTHON,
+            version=platform.python_version(),
+            serves="BLAKE2b; MD5 for ETags where OpenSSL has none",
+        ),
+    )
+
+
+def _age_of(key: AccessKeyRow, now_unix_ms: int) -> Age:
+    return Age(kind=KeyKind.ACCESS_KEY, name=key.access_key, days=(now_unix_ms - stamp_ms(key.created)) // DAY_MS)

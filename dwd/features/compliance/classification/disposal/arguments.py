@@ -1,0 +1,60 @@
+"""Parses the arguments of a disposal job, which select the data to delete."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.classification import Classes, Classification, DataClass, lowers, parse_class, strictest
+from dwd.features.compliance.classification.core.changes import Selector, check_reason
+from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.objects.bulk_delete.core.spec import PACE_DEFAULT, DeleteSpec
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.names import BUCKET_NAME
+
+KIND = "class.dispose"
+_ARGUMENTS = frozenset({"bucket", "prefix", "class", "reason"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disposal:
+    place: DeleteSpec
+    data_class: DataClass | None
+    reason: str
+
+    @property
+    def words(self) -> str:
+        return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.place}"
+
+    def covers(self, classification: Classification, row: ObjectRow | UploadRow) -> bool:
+        """Returns whether the object's strictest class is selected. So PHI is never deleted as internal data."""
+        if self.data_class is None:
+            return True
+        return self.data_class in strictest(_classes(classification, row))
+
+    def takes_along(self, classification: Classification, older: ObjectRow) -> bool:
+        """Returns whether a version is deleted with a later one: it must have no other class that is as strict."""
+        return self.data_class is None or not lowers(_classes(classification, older), frozenset({self.data_class}))
+
+    def goes_by_tags(self, classification: Classification) -> bool:
+        """Returns whether the selection can differ between the versions of one key."""
+        return self.data_class is not None and any(one.tag for one in classification.labels)
+
+
+def read_disposal(arguments: Mapping[str, str]) -> Disposal:
+    """Raises InvalidArgument."""
+    if unknown := set(arguments) - _ARGUMENTS:
+        message = f"{KIND} takes no {', '.join(sorted(unknown))[:80]}"
+        raise InvalidArgument("disposal.arguments", message, hint=f"it takes {', '.join(sorted(_ARGUMENTS))}")
+    bucket, prefix = arguments.get("bucket", ""), Selector(prefix=arguments.get("prefix", "")).prefix
+    BUCKET_NAME.check(bucket)
+    return Disposal(
+        place=DeleteSpec(bucket=bucket, prefix=prefix, all_versions=True, pace=PACE_DEFAULT),
+        data_class=parse_class(arguments["class"]) if arguments.get("class") else None,
+        reason=check_reason(arguments.get("reason", "")),
+    )
+
+
+def _classes(classification: Classification, row: ObjectRow | UploadRow) -> Classes:
+    return classification.of(row.key, decode_headers(row.headers).tags if row.headers else {})

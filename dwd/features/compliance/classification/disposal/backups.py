@@ -1,0 +1,52 @@
+"""Says which backups may still hold disposed data, and what ends that."""
+
+from __future__ import annotations
+
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.units import counted, format_instant
+from dwd.features.backup.catalogue.entries import Policy, policies, repos, runs
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.retention import Retention
+from dwd.features.backup.core.saved import Scope
+
+
+async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str]:
+    """Returns a sentence for each repository. `since` is when the oldest disposed version was written.
+
+    No repository is left out: a policy may have had another scope, and another cluster may have written there.
+    """
+    every, said = [(kept.name, kept.value) async for kept in policies(dr).each()], []
+    async for repo in repos(dr).each():
+        later = [kept.value async for kept in runs(dr, repo.name).each() if kept.value.cut >= since]
+        if later:
+            first, last = later[0], later[-1]
+            which = f"backup {last.backup}" if first is last else f"its backups from {first.backup} to {last.backup}"
+            until = f"until a prune removes {which} (as of {format_instant(stamp_ms(last.cut))})"
+        else:
+            until = "in its archive of changes or in backups unknown here, until a prune removes them"
+        keeping = [f"Policy {name} {_keeps(one.retention)}." for name, one in every if _saves(one, repo.name, place)]
+        rules = " ".join(keeping) or "No policy sets an end to that."
+        said.append(f"Repository {repo.name} was not touched, and may hold the data {until}. {rules}")
+    return said
+
+
+def _saves(policy: Policy, repo: str, place: Scope) -> bool:
+    scope = policy.scope
+    overlap = scope.covers(place.bucket, place.prefix) or place.covers(scope.bucket or place.bucket, scope.prefix)
+    return policy.repo == repo and overlap
+
+
+def _keeps(retention: Retention) -> str:
+    if retention.keeps_all:
+        return "keeps its backups for ever"
+    counts = {
+        "latest": retention.last,
+        "daily": retention.daily,
+        "weekly": retention.weekly,
+        "monthly": retention.monthly,
+        "yearly": retention.yearly,
+    }
+    kept = [counted(count, f"{name} backup") for name, count in counts.items() if count]
+    if retention.point_in_time_days:
+        kept.append(f"every change of {counted(retention.point_in_time_days, 'day')}")
+    return f"keeps {', '.join(kept)}"

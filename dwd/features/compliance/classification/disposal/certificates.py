@@ -1,0 +1,90 @@
+"""Certificates of disposal: what they say, their signed form, and where they are kept."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.base.clock import Clock
+from dwd.base.errors import NotFound
+from dwd.base.formats.signed_reports import with_awaited_signature
+from dwd.base.reports.bodies import json_body
+from dwd.meta.core.fencing import Fence
+from dwd.meta.records import RecordBackend, Records
+
+KIND = "class.certificate"
+
+
+class Signer(Protocol):
+    """The audit trail is one, so an assessor pins one key for both."""
+
+    async def sign(self, message: bytes) -> bytes: ...
+
+    async def public_key(self) -> bytes: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Statement:
+    """The content of a certificate. It names no object, since a key can be as secret as its content."""
+
+    format: str = "dwd certificate of disposal 1"
+    cluster: str
+    job: str
+    requested_by: str
+    reason: str
+    bucket: str
+    prefix: str
+    data_class: str
+    """It is empty where every class was disposed of."""
+    written_until: str
+    issued: str
+    versions: int
+    size: int
+    """In bytes."""
+    inventory: str
+    """A chain of SHA-256 over key, version and ETag of every version, in the order of their listing."""
+    complete: bool
+    """A search of this region's disks would find none of the content. Backups and other regions do not count."""
+    proven: tuple[str, ...]
+    remains: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Certificate:
+    """`text` is the statement as signed JSON."""
+
+    job: str
+    issued_unix_ms: int
+    text: str
+
+    @property
+    def file(self) -> bytes:
+        return self.text.encode()
+
+
+async def certify(statement: Statement, signer: Signer, now_unix_ms: int) -> Certificate:
+    body = json_body(statement, (await signer.public_key()).hex())
+    file = await with_awaited_signature(body, "json", signer.sign)
+    return Certificate(job=statement.job, issued_unix_ms=now_unix_ms, text=file.decode())
+
+
+class Certificates:
+    """They are kept for ever."""
+
+    def __init__(self, meta: RecordBackend, clock: Clock) -> None:
+        self._records = Records(KIND, Certificate, meta=meta, clock=clock)
+
+    async def keep(self, certificate: Certificate, fence: Fence) -> None:
+        await self._records.put(certificate.job, certificate, fence=fence)
+
+    async def require(self, job: str) -> Certificate:
+        """Raises NotFound disposal.no_certificate."""
+        if (kept := await self._records.find(job[:32])) is None:
+            message = f"job {job[:32]!r} has no certificate of disposal"
+            raise NotFound("disposal.no_certificate", message, hint="see `dwctl compliance certificate list`")
+        return kept.value
+
+    async def each(self) -> AsyncIterator[Certificate]:
+        async for kept in self._records.each():
+            yield kept.value

@@ -1,0 +1,139 @@
+"""Removes the bytes that deletion leaves: in bundles that other objects keep alive, and in the devices' volumes.
+
+Both go by bucket and not by the noted blocks, because a rewrite or a new profile may have moved the bytes meanwhile.
+Both are harmless when they are done twice or late, as the workers that they borrow from are.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, StorageFailed
+from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_of
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.base.units import counted
+from dwd.blocks.devices.purges import CLOCK_MARGIN_MS, Purging
+from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, FindNames, NextDueBundle
+from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX, GcPage, GetCounts
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.bulk_delete.listing import Listing
+from dwd.objects.bulk_delete.walk import time_of_shards
+from dwd.runtime.concurrency import for_each_concurrent
+
+LOOK_SECONDS = 1.0
+REPORT_SECONDS = 10.0
+ASKS_AT_ONCE = 16
+TRIES_MAX = 3
+"""So often a bundle is rewritten in vain before the step begins again."""
+
+
+def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
+    """Returns the shards that have keys of these buckets."""
+    return sorted({group for owner in owners for group in listing.meta.holders(owner)})
+
+
+def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
+    """Returns whether every shard can tell the bundles that hold dead bytes, and where a member lies."""
+    return all(listing.meta.version(group) >= ERASURE_VERSION for group in shards_of(listing, owners))
+
+
+async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
+    """Returns the names of those blocks and members that some shard of these buckets has. Raises Busy."""
+    names = set[BlockId]()
+    for at in range(0, len(blocks), QUERY_PAGE_MAX):
+        query = FindNames(blocks=tuple(blocks[at : at + QUERY_PAGE_MAX]))
+        for group in shards_of(listing, owners):
+            names.update((await listing.meta.read_group(group, query, deadline=listing.soon())).names)
+    return names
+
+
+async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRewriter, owners: Sequence[str]) -> None:
+    """Rewrites each bundle of these buckets that holds bytes of no member. Raises Busy; as reads and writes do."""
+    meta = listing.meta
+    newest = stamp_of(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
+    for owner in owners:
+        for group in meta.holders(owner):
+            after, last, tries = FROM_THE_START, None, 0
+            while (bucket := meta.view.bucket(owner)) is not None:
+                query = NextDueBundle(after=after, bucket=owner)
+                bundle = (await meta.read_group(group, query, deadline=listing.soon())).bundle
+                if bundle is None or int.from_bytes(bundle.name[:8]) > newest:
+                    break
+                if last is not None and last.name < bundle.name:
+                    after = last.name
+                last, tries = bundle, tries + 1 if bundle == last else 0
+                if tries >= TRIES_MAX:
+                    raise Busy("disposal.bundle_stays", f"shard {group} refuses the rewrite of a bundle")
+                await rewriter.rewrite(group, bucket, bundle)
+                await job.report()
+
+
+async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
+    """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
+    for group in shards_of(listing, owners):
+        while (await listing.meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
+            await job.report(blocker=f"shard {group} is still taking large objects apart")
+            await job.wait(LOOK_SECONDS)
+
+
+async def wait_for_collector(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
+    """Waits until the blocks that were given up so far are deleted."""
+    waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=1)
+    for group in shards_of(listing, owners):
+        while (await listing.meta.read_group(group, waiting, deadline=listing.soon())).rows:
+            await job.report(blocker=f"blocks of shard {group} await the collector, which needs all their devices")
+            await job.wait(LOOK_SECONDS)
+
+
+async def outwait_copies(job: RunningJob) -> None:
+    """Waits until whoever read a block before it was collected can write no fragment of it any more."""
+    why = (
+        f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds must pass, so that no repair under way can write the deleted data again"
+    )
+    for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):
+        await job.report(blocker=why)
+        await job.wait(REPORT_SECONDS)
+
+
+async def purge_devices(
+    job: RunningJob,
+    listing: Listing,
+    purging: Purging,
+    topology: Topology,
+    devices: set[DeviceId],
+    owners: Sequence[str],
+) -> tuple[set[DeviceId], set[DeviceId]]:
+    """Waits until the devices have purged these buckets.
+
+    Returns those that cannot (lost, read-only or too old), and those on which orphans of the buckets remain.
+    """
+    waiting, unable, with_orphans = dict.fromkeys(devices, ""), set[DeviceId](), set[DeviceId]()
+
+    async def ask(device: DeviceId) -> None:
+        try:
+            left = await purging.purge(device, job.id, frozenset(owners), deadline=listing.soon())
+        except Conflict:
+            with_orphans.add(device)
+            left = 0
+        except DwError as error:
+            view = topology.devices().get(device)
+            lost = view is None or view.health is DeviceHealth.LOST
+            if lost or isinstance(error, (StorageFailed, InvalidArgument)):
+                unable.add(device)
+                del waiting[device]
+            else:
+                waiting[device] = "does not answer"
+            return
+        if left:
+            waiting[device] = f"has {counted(left, 'volume')} left to search and compact"
+        else:
+            del waiting[device]
+
+    while True:
+        await for_each_concurrent(sorted(waiting), ask, at_once=ASKS_AT_ONCE)
+        if not waiting:
+            return unable, with_orphans
+        await job.report(blocker=f"device {hex_id(min(waiting))} {waiting[min(waiting)]}")
+        await job.wait(LOOK_SECONDS)

@@ -1,0 +1,294 @@
+"""The job `class.dispose`: it deletes data for good, proves that, and ends in a signed certificate.
+
+Invariants: nothing goes that a lock, a retention or a hold keeps. There is no certificate while a shard lists a version
+of the inventory. Whatever else is left of the data, the certificate names it. No version that stays becomes the current
+one of its key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from dwd.base import subjects
+from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.formats.classification import VERSION, Classification
+from dwd.base.ids import ClusterId, Stamp, job_name, stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import counted, format_instant
+from dwd.base.versions import CURRENT, Versioning
+from dwd.blocks.devices.purges import Purging
+from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.placement.topology import Topology
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.features.backup.core.saved import Scope
+from dwd.features.compliance.classification.disposal import erasure, proof
+from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, read_disposal
+from dwd.features.compliance.classification.disposal.certificates import Certificates, Signer, Statement, certify
+from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
+from dwd.features.compliance.classification.disposal.restores import restores_meanwhile
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.bulk_delete.core.progress import Phase, Progress
+from dwd.objects.bulk_delete.job import require_possible
+from dwd.objects.bulk_delete.listing import Listing, Page
+from dwd.objects.bulk_delete.walk import Walk, time_of_shards, wait_for_older_objects
+from dwd.objects.class_retention import classification_of
+from dwd.objects.context import Context, converted
+from dwd.objects.documents import require_known
+from dwd.runtime.concurrency import for_each_concurrent
+
+STEPS = ("take stock", "delete", "rewrite and collect blocks", "compact and certify")
+MARKERS_AT_ONCE = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DisposalKind:
+    """Implements `JobKind`. `backups` says which backups may hold what was written to a place since a time."""
+
+    cluster: ClusterId
+    objects: Context
+    rewriter: BundleRewriter
+    recount: Recount
+    purging: Purging
+    topology: Topology
+    signer: Signer
+    trail: AuditLog
+    backups: Callable[[Scope, Stamp], Awaitable[Sequence[str]]]
+    name: str = KIND
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        """Raises SafetyRefused disposal.held; as the jobs that empty do."""
+        require_known(self.objects, VERSION)
+        disposal, listing = self._read(arguments)
+        bucket = await listing.bucket()
+        require_possible(listing.meta.view, bucket)
+        require_no_hold(disposal, classification := classification_of(listing.meta.view, bucket))
+        by_tags = disposal.goes_by_tags(classification)
+        return JobPlan(
+            steps=STEPS,
+            lines=(
+                f"delete for good {disposal.words}, with all its versions and open uploads",
+                *(
+                    ("older versions of those keys go too, unless they have another class as strict",)
+                    if by_tags
+                    else ()
+                ),
+                "what a lock or a retention keeps stays, and so does what is written after the job has begun",
+                "rewrite the bucket's bundles that hold deleted bytes, and wait until the blocks are collected",
+                "if it lay in blocks, wait three minutes, so that no repair under way can write it again",
+                "have every device read all its volumes and compact those with such bytes, then sign a certificate",
+            ),
+            warnings=("the bucket's other regions delete it too",) if listing.meta.view.federation() else (),
+            unit="versions",
+            details=str(bucket.created).encode(),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        """Raises Conflict disposal.nothing, disposal.incomplete, disposal.reclassified, emptying.another_bucket."""
+        disposal, listing = self._read(job.arguments)
+        stock = Stock(job, listing, disposal)
+        try:
+            await (self._take_stock, self._delete, self._collect, self._certify)[job.step](job, stock)
+        except (Conflict, NotFound) as error:
+            if error.code.startswith(("disposal.", "emptying.", "objects.no_such_bucket")):
+                await stock.clear()  # the job fails, so nobody else would
+            raise
+
+    async def verify(self, job: RunningJob) -> None:
+        certificate = await self._certificates().require(job_name(job.id))
+        statement = from_json(Statement, certificate.file)
+        await self.cancelled(job)
+        rest = "" if statement.complete else "; traces remain in this region"
+        job.conclude(f"disposed of {counted(statement.versions, 'version')}{rest}; certificate {certificate.job}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Removes the inventory. What was deleted stays deleted."""
+        disposal, listing = self._read(job.arguments)
+        await Stock(job, listing, disposal).clear()
+
+    async def _take_stock(self, job: RunningJob, stock: Stock) -> None:
+        disposal, listing = self._read(job.arguments)
+        if job.cursor:
+            inventory = from_json(Inventory, job.cursor)
+        else:
+            await self._bucket(job, listing)  # refreshes this node's copy of the classes
+            until = await time_of_shards(job, listing)
+            inventory = Inventory(until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classes(), named=True)
+            await job.report(cursor=to_json(inventory))
+        await wait_for_older_objects(job, listing)
+        more = True
+        while more:
+            page = await listing.page(await self._bucket(job, listing), inventory.key, inventory.version)
+            inventory, more = await stock.add(inventory, page), page.more
+            await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
+        if not inventory.versions:
+            kept = f"all of it is kept ({counted(inventory.kept, 'version')})" if inventory.kept else "there is none"
+            message = f"nothing can be disposed of among {disposal.words}: {kept}"
+            raise Conflict("disposal.nothing", message, hint="see `dwctl compliance classes`")
+        await stock.keep(inventory)
+
+    async def _delete(self, job: RunningJob, stock: Stock) -> None:
+        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        await stock.load()
+        if not job.cursor:
+            if inventory.kept or inventory.stricter or inventory.unnoted:
+                await self._mark(job, stock, inventory)
+            begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
+            await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
+        await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.takes, inventory)).run()
+        key, version, more, left = "", 0, True, 0
+        while more:
+            page = await listing.page(await self._bucket(job, listing), key, version)
+            rows = await stock.covered(inventory, page)
+            key, version, more, left = page.key, page.version, page.more, left + len(rows)
+            if left > inventory.kept or any(stock.takes(inventory, row) for row in rows):
+                message = "versions of the inventory are still there, because they were locked meanwhile"
+                raise Conflict("disposal.incomplete", message, hint="start the job again for what can go")
+            if any(await converted(stock.lists(row) and not stock.covers(inventory, row) for row in page.rows)):
+                message = "versions of the inventory are still there, because their tags were changed meanwhile"
+                raise Conflict("disposal.incomplete", message, hint="tag them again, and start the job again")
+
+    async def _mark(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
+        """Puts a delete marker on each key whose current version goes, and would uncover one that stays."""
+        _, listing = self._read(job.arguments)
+        page, going = Page(rows=(), more=True, key=""), ""
+        while page.more:
+            bucket = await self._bucket(job, listing)
+            page, keys = await listing.page(bucket, page.key, page.version), list[str]()
+            for row, goes in zip(page.rows, await converted(stock.takes(inventory, r) for r in page.rows), strict=True):
+                if goes and row.latest:
+                    going = row.key
+                elif not goes and row.key == going:
+                    keys, going = keys if row.marker else [*keys, row.key], ""
+            await for_each_concurrent(
+                keys, partial(_put_marker, job, listing, bucket, inventory.until), at_once=MARKERS_AT_ONCE
+            )
+            await job.report()
+
+    async def _collect(self, job: RunningJob, stock: Stock) -> None:
+        """A copy that is deleted meanwhile leaves bytes behind the rewrite, and so may a split or a merge of shards."""
+        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        owners = (listing.spec.bucket, *inventory.lenders)
+        rewrites, before = erasure.can_rewrite(listing, owners), None
+        while True:
+            await erasure.wait_for_drains(job, listing, owners)
+            copied = await stock.count_copied(owners) if rewrites else 0
+            await listing.meta.refresh_view(deadline=listing.soon())
+            if (now := (copied, erasure.shards_of(listing, owners))) == before:
+                break
+            before = now
+            if rewrites:
+                await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
+            await erasure.wait_for_collector(job, listing, owners)
+        if inventory.blocks:
+            await erasure.outwait_copies(job)
+        await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
+
+    async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
+        """A purge misses what is deleted after it began. So the living traces are counted before, and only once."""
+        _, listing = self._read(job.arguments)
+        if job.cursor:
+            traces = from_json(proof.Traces, job.cursor)
+        else:
+            traces = await proof.find_traces(listing, self.recount, self.topology, stock, inventory)
+            await job.report(cursor=to_json(traces), flush=True)
+        devices, owners = set(self.topology.devices()), (listing.spec.bucket, *inventory.lenders)
+        unable, with_orphans = await erasure.purge_devices(
+            job, listing, self.purging, self.topology, devices - traces.silent, owners
+        )
+        return replace(traces, unpurged=unable, with_orphans=with_orphans)
+
+    async def _certify(self, job: RunningJob, stock: Stock) -> None:
+        (disposal, listing), inventory = self._read(job.arguments), await _taken(stock)
+        traces, place = await self._purge(job, stock, inventory), disposal.place
+        backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
+        remains = proof.remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
+        restores = [one async for one in restores_meanwhile(listing, job.id, inventory.until)]
+        row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
+        statement = Statement(
+            cluster=self.cluster,
+            job=job_name(job.id),
+            requested_by=row.asked_by if row else "",
+            reason=disposal.reason,
+            bucket=disposal.place.bucket,
+            prefix=disposal.place.prefix,
+            data_class=disposal.data_class or "",
+            written_until=format_instant(stamp_ms(inventory.until)),
+            issued=format_instant(now),
+            versions=inventory.versions,
+            size=inventory.size,
+            inventory=inventory.digest.hex(),
+            complete=proof.is_complete(inventory, traces) and not restores,
+            proven=tuple(proof.proven(inventory, traces)),
+            remains=(*(f"The restore {one} may have brought versions back." for one in restores), *remains),
+        )
+        await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
+        await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
+
+    async def _tell(self, job: RunningJob, statement: Statement, what: str) -> None:
+        self.trail.note(
+            AuditEvent(
+                at_ms=self.objects.clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action="compliance:DataDisposed",
+                user=statement.requested_by,
+                bucket=statement.bucket,
+                target=statement.prefix,
+                detail=f"{what}; certificate {statement.job}, inventory {statement.inventory}",
+            )
+        )
+        about = (subjects.bucket(statement.bucket),)
+        await job.record(RecordEvent(kind="class.disposed", text=f"The job disposed of {what}", about=about))
+
+    async def _bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
+        return await listing.same_bucket(int(job.plan.details))
+
+    def _regions(self, bucket: str) -> list[str]:
+        view = self.objects.meta.view
+        federation = view.federation()
+        if federation is None or not view.shared_bucket(bucket):
+            return []
+        return [one.name for one in federation.charter.members() if one.number != federation.own.number]
+
+    def _certificates(self) -> Certificates:
+        return Certificates(self.objects.meta, self.objects.clock)
+
+    def _read(self, arguments: Mapping[str, str]) -> tuple[Disposal, Listing]:
+        disposal = read_disposal(arguments)
+        return disposal, Listing(meta=self.objects.meta, clock=self.objects.clock, spec=disposal.place)
+
+
+def require_no_hold(disposal: Disposal, classification: Classification) -> None:
+    """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
+    if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
+        message = f"{disposal.words} is on the legal hold {hold.name}"
+        raise SafetyRefused("disposal.held", message, hint=f"first say `dwctl compliance hold release {hold.name}`")
+
+
+async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
+    """The marker is a version of its own also while versioning is suspended, so it replaces none."""
+    named = (NamedVersion(key=key, version=CURRENT),)
+    command = DeleteVersions(
+        bucket=bucket.name, bucket_epoch=bucket.epoch, until=until, marking=Versioning.ENABLED, versions=named
+    )
+    try:
+        await job.shard(listing.meta.view.group_of(bucket.name, key), command)
+    except Conflict as error:
+        if error.code == "meta.bucket_stale":
+            raise Unavailable(error.code, error.message) from error
+        raise
+
+
+async def _taken(stock: Stock) -> Inventory:
+    if (inventory := await stock.find()) is None:
+        message = "an earlier runner gave the job up, and removed its inventory"
+        raise Conflict("disposal.incomplete", message, hint="start the job again for what is left")
+    return inventory

@@ -1,0 +1,146 @@
+"""Looks for what a disposal has deleted, and says in sentences what is gone and what is not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+
+from dwd.base.ids import BlockId, DeviceId, hex_id
+from dwd.base.units import counted, first_few
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.placement.topology import Topology
+from dwd.features.compliance.classification.disposal.erasure import shards_of
+from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
+from dwd.meta.core.shard.changelog.commands import GetHolds
+from dwd.meta.core.shard.queries import FindBlocks
+from dwd.objects.bulk_delete.listing import Listing
+
+
+@dataclass(slots=True, kw_only=True)
+class Traces:
+    """What the shards and the devices still have of the blocks of an inventory."""
+
+    devices: int = 0
+    shared: int = 0
+    """Blocks that something else refers to."""
+    fragments: int = 0
+    """Of the other blocks."""
+    silent: set[DeviceId] = field(default_factory=set)
+    archived: bool = False
+    """A backup holds the history of the bucket's changes."""
+    unpurged: set[DeviceId] = field(default_factory=set)
+    """Devices that answered, and could not search and compact their volumes."""
+    with_orphans: set[DeviceId] = field(default_factory=set)
+    """Devices with fragments of the bucket that no row names. An interrupted rewrite leaves such copies."""
+
+
+def is_complete(inventory: Inventory, traces: Traces) -> bool:
+    """Returns whether a search of this region's disks would find none of the content."""
+    on_devices = traces.shared or traces.with_orphans or traces.fragments or traces.silent or traces.unpurged
+    elsewhere = traces.archived or inventory.copied or inventory.inline or inventory.remote
+    return inventory.bundles_rewritten and not (on_devices or elsewhere or inventory.sampled or inventory.unnoted)
+
+
+async def find_traces(
+    listing: Listing, recount: Recount, topology: Topology, stock: Stock, inventory: Inventory
+) -> Traces:
+    """Asks every device, not only those of the layout: repair may have left a copy anywhere."""
+    meta, bucket, devices = listing.meta, listing.spec.bucket, tuple(topology.devices())
+    traces = Traces(devices=len(devices))
+    for group in meta.holders(bucket):
+        holds = (await meta.read_group(group, GetHolds(), deadline=listing.soon())).holds
+        traces.archived |= any(hold.bucket in {"", bucket} for hold in holds)
+    async for some in stock.blocks():
+        shared: set[BlockId] = set()
+        for group in shards_of(listing, (bucket, *inventory.lenders)):
+            answer = await meta.read_group(group, FindBlocks(blocks=some), deadline=listing.soon())
+            shared.update(one.stored.block for one in answer.blocks)
+        traces.shared += len(shared)
+        asked = dict.fromkeys(devices, tuple(block for block in some if block not in shared))
+        for device, held in (await recount.ask(asked, verify=False, deadline=listing.soon())).items():
+            if held is None:
+                traces.silent.add(device)
+            else:
+                traces.fragments += len(held)
+    return traces
+
+
+def proven(inventory: Inventory, traces: Traces) -> Iterator[str]:
+    yield f"The shards no longer list the {counted(inventory.versions, 'version')} of the inventory."
+    yield "The collector has deleted every block that the shards gave up, on all devices that are not lost."
+    if gone := inventory.blocks - traces.shared:
+        answered = counted(traces.devices - len(traces.silent), "device")
+        found = counted(traces.fragments, "fragment") if traces.fragments else "no fragment"
+        yield f"Asked for {counted(gone, 'block')} by name, {answered} had {found}."
+    if inventory.bundles_rewritten:
+        yield "Every bundle of small objects that held deleted bytes of the bucket was rewritten without them."
+    if purged := traces.devices - len(traces.silent | traces.unpurged):
+        yield (
+            f"On {counted(purged, 'device')}, every volume was searched for deleted fragments of the bucket, and those "
+            "that held any were compacted and removed."
+        )
+
+
+def remaining(inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]) -> Iterator[str]:
+    yield from _versions_left(inventory)
+    yield from _bytes_left(inventory, traces)
+    if inventory.sampled:
+        yield f"The devices were asked for the first {inventory.blocks:,} blocks only."
+    if traces.archived:
+        yield "A backup follows this bucket's changes, and its history may hold the data until it is archived."
+    yield from backups
+    if regions:
+        yield (
+            f"These regions may have copies until they have applied the deletion: {first_few(regions)}. They were not "
+            "asked, and their volumes keep the bytes until they are compacted, for which there is no date."
+        )
+    if inventory.inline:
+        yield (
+            f"The bytes of {counted(inventory.inline, 'small version')} stood in the metadata. Its log and its free "
+            "pages may hold them until they are reused, for which there is no date."
+        )
+    yield "Keys, tags and headers are not erased from the metadata's log and free pages, nor from audit records."
+    yield (
+        "The space is freed, not overwritten, so this is no sanitising of media. "
+        f"Of {counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
+    )
+    yield "Disks that have left the cluster were not searched."
+    yield "Copies that clients, mirrors or copy jobs have made are not known here."
+
+
+def _bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
+    if traces.shared:
+        yield (
+            f"The devices still hold {counted(traces.shared, 'block')} with bytes of these versions, because a copy, "
+            "a bundle of small objects or the history of a backup refers to them."
+        )
+    elif inventory.copied:
+        yield f"The bytes remain in {counted(inventory.copied, 'place')} that a copy or the history of a backup uses."
+    if traces.with_orphans:
+        yield (
+            "These devices hold fragments of the bucket that an interrupted write left. They may contain the data "
+            f"until the orphan sweep and compaction remove them: {first_few(map(hex_id, sorted(traces.with_orphans)))}."
+        )
+    if not inventory.bundles_rewritten:
+        yield "Bundles of small objects were not rewritten, because the upgrade to dwd 1.2 was not finalized."
+    if traces.unpurged:
+        names = first_few(map(hex_id, sorted(traces.unpurged)))
+        yield f"These devices could not compact their volumes, which may hold the deleted bytes: {names}."
+    if inventory.remote:
+        yield f"A remote tier stored {counted(inventory.remote, 'block')}. Its disks cannot be searched from here."
+    if traces.fragments:
+        yield f"The devices hold {counted(traces.fragments, 'stray fragment')} until the orphan sweep comes by."
+    if traces.silent:
+        yield f"These devices did not answer, and may hold fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
+
+
+def _versions_left(inventory: Inventory) -> Iterator[str]:
+    if inventory.kept:
+        yield f"A lock, a retention or a hold keeps {counted(inventory.kept, 'other version')} of this selection."
+    if inventory.stricter:
+        yield f"Another class that is as strict keeps {counted(inventory.stricter, 'older version')} of these keys."
+    if inventory.unnoted:
+        yield (
+            f"Only the first {inventory.noted:,} versions were followed by name. Of the other keys, older versions "
+            "without the class stay, and so may a version whose tags changed meanwhile."
+        )

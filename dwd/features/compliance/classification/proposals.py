@@ -1,0 +1,88 @@
+"""What the detectors propose, kept until somebody decides. A proposal never holds the text that was matched."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass, replace
+
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.formats.classification import DataClass
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import Records
+
+KIND = "class.proposal"
+KEPT_MAX = 500
+"""With so many open and dismissed proposals, no more are made."""
+PREFIX_CHARACTERS_MAX = 64
+KEY_CHARACTERS_MAX = 128
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Proposal:
+    """Says that the objects under `prefix` should have a class, because of what `detector` saw in `key`."""
+
+    bucket: str
+    prefix: str
+    data_class: DataClass
+    detector: str
+    key: str
+    seen_unix_ms: int
+    dismissed_by: str = ""
+    """A dismissed proposal is kept, so that it is not made again."""
+
+    @property
+    def name(self) -> str:
+        return "p" + hashlib.sha256(f"{self.bucket} {self.data_class} {self.prefix}".encode()).hexdigest()[:10]
+
+
+def proposal_for(bucket: str, key: str, data_class: DataClass, detector: str, now_unix_ms: int) -> Proposal:
+    """Proposes the class for the key's top folder; for the whole bucket where there is none that can be shown."""
+    folder, slash, _ = key.partition("/")
+    fits = slash and len(folder) < PREFIX_CHARACTERS_MAX and mask_card_numbers(folder) == folder
+    return Proposal(
+        bucket=bucket,
+        prefix=folder + slash if fits else "",
+        data_class=data_class,
+        detector=detector,
+        key=mask_card_numbers(key)[:KEY_CHARACTERS_MAX],
+        seen_unix_ms=now_unix_ms,
+    )
+
+
+class Proposals:
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._view = meta.view
+        self._records = Records(KIND, Proposal, meta=meta, clock=clock)
+
+    async def offer(self, proposal: Proposal) -> None:
+        """Keeps it, unless it is known or there are too many. Then it asks nobody."""
+        known = self._view.records(f"{KIND}/")
+        if len(known) < KEPT_MAX and f"{KIND}/{proposal.name}" not in {row.path for row in known}:
+            try:
+                await self._records.put(proposal.name, proposal, expected=ABSENT)
+            except Conflict as error:
+                if error.code != "meta.record_changed":
+                    raise
+
+    async def all(self) -> list[Proposal]:
+        """Returns those whose buckets exist, the oldest first."""
+        found = [kept.value async for kept in self._records.each() if self._view.bucket(kept.value.bucket)]
+        return sorted(found, key=lambda one: one.seen_unix_ms)
+
+    async def require(self, name: str) -> Proposal:
+        """Raises NotFound classification.no_such_proposal."""
+        if (kept := await self._records.find(name[:64])) is None:
+            message = f"there is no proposal {name[:64]!r}"
+            raise NotFound("classification.no_such_proposal", message, hint="see `dwctl compliance proposal list`")
+        return kept.value
+
+    async def close(self, proposal: Proposal, *, dismissed_by: str = "") -> None:
+        """Removes an accepted proposal, or marks a dismissed one. Those of deleted buckets go at the same time."""
+        if dismissed_by:
+            await self._records.put(proposal.name, replace(proposal, dismissed_by=dismissed_by))
+        else:
+            await self._records.remove(proposal.name)
+        await self._records.trim(0, spare=lambda one: self._view.bucket(one.bucket) is not None)

@@ -1,0 +1,36 @@
+"""Remembers when the cluster's keyring was last rotated, for the policy on the age of keys."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict
+from dwd.base.json_form import to_json
+from dwd.meta.client import MetaClient
+from dwd.meta.core.command_versions import TOO_EARLY
+from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import Records
+
+_KIND = "keyring.rotation"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rotation:
+    unix_ms: int
+
+
+async def note_rotation(job: RunningJob, clock: Clock) -> None:
+    """Does nothing while control keeps no records."""
+    try:
+        await job.control(SetRecord(path=f"{_KIND}/last", body=to_json(Rotation(unix_ms=clock.unix_ms()))))
+    except Conflict as error:
+        if error.code != TOO_EARLY:
+            raise
+
+
+def rotated_unix_ms(meta: MetaClient, clock: Clock) -> int:
+    """Returns the time by this node's copy of control, or 0 where no rotation is known."""
+    known = Records(_KIND, Rotation, meta=meta, clock=clock).known(meta.view)
+    return known[0].value.unix_ms if known else 0

@@ -1,0 +1,216 @@
+"""Inspects writes: refuses unclassified data (SOC 2) and stray card numbers (PCI-DSS), and samples for detectors.
+
+Invariants: a body with a refused number raises before it ends, so it never becomes an object. The detectors neither
+delay nor refuse a write. A bucket that uses none of this costs two look-ups in memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from concurrent.futures import Executor
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from functools import partial
+
+import structlog
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError, PermissionDenied
+from dwd.base.formats.classification import Classes, DataClass, lowers
+from dwd.base.formats.compliance import Framework
+from dwd.base.settings.declaration import Stored
+from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.units import KIB
+from dwd.features.compliance.classification.core.card_scanner import CardScanner
+from dwd.features.compliance.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
+from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, detect
+from dwd.features.compliance.classification.proposals import Proposals, proposal_for
+from dwd.meta.client import MetaClient
+from dwd.meta.view import CACHED_MAX
+from dwd.objects.upload_port import Body
+from dwd.objects.values import Checksum, ObjectHeaders
+from dwd.runtime.files import Buffer
+from dwd.runtime.tasks import Tasks
+
+UNCLASSIFIED, CARD_NUMBER = "classification.required", "classification.card_number"
+INLINE_BYTES_MAX = 8 * KIB
+"""More than this is scanned on a thread."""
+SAMPLES_AT_ONCE = 4
+"""The detectors get no more samples while this many are pending."""
+
+_log = structlog.get_logger("dwd.classification")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WriteRules:
+    """The rules that the settings impose on writes to one bucket."""
+
+    needs_class: bool = False
+    refuses_cards: bool = False
+    allowed: tuple[str, ...] = ()
+    detect_percent: int = 0
+
+
+_NONE = WriteRules()
+
+
+def write_rules_of(stored: Stored, bucket: str) -> WriteRules:
+    frameworks = frameworks_of(stored, bucket)
+    found = WriteRules(
+        needs_class=Framework.SOC2 in frameworks,
+        refuses_cards=Framework.PCI in frameworks,
+        allowed=ALLOWED_NUMBERS.of(stored, bucket=bucket) or (),
+        detect_percent=DETECT_PERCENT.of(stored, bucket=bucket),
+    )
+    return _NONE if found == _NONE else found
+
+
+def require_class(rules: WriteRules, bucket: str, classes: Classes) -> None:
+    """Raises PermissionDenied classification.required."""
+    if rules.needs_class and not classes:
+        raise PermissionDenied(
+            UNCLASSIFIED,
+            f"bucket {bucket} is under SOC 2, and no label gives this object a data class",
+            hint=f"an operator gives one with `dwctl compliance classify {bucket} CLASS`",
+        )
+
+
+class WriteScreen:
+    """Implements `dwd.objects.screen_port.Screen`. Each process that stores objects has one."""
+
+    def __init__(self, *, meta: MetaClient, threads: Executor, tasks: Tasks, clock: Clock, rng: Rng) -> None:
+        self._view, self._threads, self._tasks, self._clock, self._rng = meta.view, threads, tasks, clock, rng
+        self._proposals = Proposals(meta, clock)
+        self._stored: Stored | None = None
+        self._known: dict[str, WriteRules] = {}
+        self._samples: set[asyncio.Task[None]] = set()
+
+    def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
+        rules = self._duties(bucket)
+        if rules is _NONE:
+            return False
+        require_class(rules, bucket, self._classes(bucket, key, headers))
+        return self._admit_texts(rules, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
+
+    def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
+        self._admit_texts(self._duties(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
+
+    def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
+        rules = self._duties(bucket)
+        if rules is _NONE:
+            return body
+        if self.admit(bucket, key, headers):
+            body = _ScannedBody(body, CardScanner(rules.allowed), self._threads, part=part)
+        if rules.detect_percent and self._rng.below(100) < rules.detect_percent:
+            body = _SampledBody(body, partial(self._offer, bucket, key, headers, rules))
+        return body
+
+    async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
+        scanner = CardScanner(self._duties(bucket).allowed)
+        async for edge in edges:
+            if edge is None:
+                scanner.skip()
+            else:
+                _refuse(scanner.feed(edge), "content")
+        _refuse(scanner.end(), "content")
+
+    def _admit_texts(
+        self, rules: WriteRules, bucket: str, key: str, headers: ObjectHeaders, more: tuple[str, ...]
+    ) -> bool:
+        """Returns whether card numbers are refused for this object."""
+        if not rules.refuses_cards or DataClass.PCI in self._classes(bucket, key, headers):
+            return False
+        texts = (*more, *(text for pair in (*headers.user.items(), *headers.tags.items()) for text in pair))
+        scanner = CardScanner(rules.allowed)
+        _refuse(scanner.feed("\n".join(texts).encode(errors="replace")) or scanner.end(), "key, metadata or tags")
+        return True
+
+    def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
+        return self._view.classification(bucket).of(key, headers.tags)
+
+    def _duties(self, bucket: str) -> WriteRules:
+        stored = self._view.topology()
+        if stored is not self._stored or len(self._known) >= CACHED_MAX:
+            self._stored, self._known = stored, {}
+        if (found := self._known.get(bucket)) is None:
+            found = self._known[bucket] = write_rules_of(stored, bucket)
+        return found
+
+    def _offer(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
+        if len(self._samples) < SAMPLES_AT_ONCE:
+            with suppress(DwError):  # the node is stopping, or very busy
+                task = self._tasks.spawn(self._examine(bucket, key, headers, rules, sample), name="detect")
+                self._samples.add(task)
+                task.add_done_callback(self._samples.discard)
+
+    async def _examine(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
+        work = partial(detect, sample, whole=len(sample) < SAMPLE_BYTES, allowed=rules.allowed)
+        found = await asyncio.get_running_loop().run_in_executor(self._threads, work)
+        try:
+            for detector, data_class in found.items():
+                if lowers(frozenset({data_class}), self._classes(bucket, key, headers)):
+                    await self._proposals.offer(proposal_for(bucket, key, data_class, detector, self._clock.unix_ms()))
+        except DwError as error:
+            _log.info("a proposal of a data class was not kept", bucket=bucket, code=error.code)
+
+
+class _Passing:
+    """A body that is inspected as it streams."""
+
+    def __init__(self, body: Body) -> None:
+        self._body = body
+
+    @property
+    def length(self) -> int | None:
+        return self._body.length
+
+    def checksum(self) -> Checksum | None:
+        return self._body.checksum()
+
+
+class _ScannedBody(_Passing):
+    def __init__(self, body: Body, scanner: CardScanner, threads: Executor, *, part: bool) -> None:
+        super().__init__(body)
+        self._scanner, self._threads, self._part = scanner, threads, part
+
+    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        scanner, loop, on_loop = self._scanner, asyncio.get_running_loop(), 0
+        if self._part:
+            scanner.skip()
+        async with aclosing(self._body.chunks()) as chunks:
+            async for chunk in chunks:
+                on_loop += len(chunk)  # small chunks can follow each other without a turn of the loop between them
+                if on_loop <= INLINE_BYTES_MAX:
+                    _refuse(scanner.feed(chunk), "content")
+                else:
+                    on_loop = 0
+                    _refuse(await loop.run_in_executor(self._threads, scanner.feed, chunk), "content")
+                yield chunk
+                del chunk
+        if not self._part:
+            _refuse(scanner.end(), "content")
+
+
+class _SampledBody(_Passing):
+    def __init__(self, body: Body, offer: Callable[[bytes], None]) -> None:
+        super().__init__(body)
+        self._offer = offer
+
+    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        sample = bytearray()
+        async with aclosing(self._body.chunks()) as chunks:
+            async for chunk in chunks:
+                sample += chunk[: SAMPLE_BYTES - len(sample)]
+                yield chunk
+                del chunk
+        self._offer(bytes(sample))
+
+
+def _refuse(number: str, where: str) -> None:
+    if number:
+        raise PermissionDenied(
+            CARD_NUMBER,
+            f"the card number {number} is in the {where} of an object that is not classified pci",
+            hint=f"store it where the class is pci; if it is no card, add {number} to {ALLOWED_NUMBERS.name}",
+        )

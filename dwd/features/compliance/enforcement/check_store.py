@@ -1,0 +1,135 @@
+"""Stores the status and the history of each check in the control group.
+
+    compliance.sheet/FRAMEWORK/BUCKET/           the current `ScopeStatus`; BUCKET is * for the cluster
+    compliance.history/FRAMEWORK/BUCKET/TIME     the states from that time on
+    compliance.search/FRAMEWORK/BUCKET/          the progress of the search for plaintext; removed with the status
+
+Invariants: a status and its history entries change together, and only if the status is unchanged since it was read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+
+from dwd.base.clock import Clock
+from dwd.base.formats.compliance import CheckId, Scope
+from dwd.base.json_form import to_json
+from dwd.features.compliance.enforcement.core.catalogue import checks_of
+from dwd.features.compliance.enforcement.core.history import (
+    NOT_ENABLED,
+    CheckStatus,
+    Entry,
+    ScopeStatus,
+    StatePeriod,
+    entries_between,
+    periods_of,
+    unassessed,
+    worst,
+)
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
+from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
+
+SHEETS, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
+ENTRIES_KEPT = 2_000
+"""The limit for one scope. Only a change adds an entry, and the audit log keeps all changes for its whole retention."""
+CLUSTER = "*"
+
+
+class CheckStore:
+    """Implements `CheckHistory`. Every method except `known` raises the errors of a call to the control group."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._sheets = Records(SHEETS, ScopeStatus, meta=meta, clock=clock)
+        self._entries = Records(HISTORY, Entry, meta=meta, clock=clock)
+
+    def known(self, scope: Scope) -> Kept[ScopeStatus] | None:
+        """Returns the local copy of the scope's status."""
+        return next(iter(self._sheets.known(self._meta.view, folder_of(scope))), None)
+
+    async def find(self, scope: Scope) -> Kept[ScopeStatus] | None:
+        return await self._sheets.find(folder_of(scope))
+
+    async def sheets(self, prefix: str = "") -> list[ScopeStatus]:
+        return [kept.value async for kept in self._sheets.each(prefix)]
+
+    async def write(
+        self, scope: Scope, old: Kept[ScopeStatus] | None, new: ScopeStatus | None, *events: RecordEvent
+    ) -> None:
+        """Replaces the status; None closes the scope. Raises Conflict meta.record_changed after a concurrent write."""
+        folder, now = folder_of(scope), new.looked_ms if new else self._clock.unix_ms()
+        entries = entries_between(old.value if old else None, new, now)
+        records = (
+            SetRecord(
+                path=f"{SHEETS}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
+            ),
+            *(SetRecord(path=f"{HISTORY}/{folder}{numbered(one.at_ms)}", body=to_json(one)) for one in entries),
+            *(() if new else (SetRecord(path=f"{SEARCHES}/{folder}", body=b""),)),
+        )
+        command = SetRecords(records=records, events=events)
+        await self._meta.control(command, deadline=self._clock.monotonic() + CALL_SECONDS)
+        await self.find(scope)
+
+    async def trim(self, scope: Scope) -> None:
+        await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
+
+    async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
+        now = self._clock.unix_ms()
+        found = [one for sheet in await self._bearing_on(scope) for one in sheet.current(now)]
+        return tuple(
+            worst([one for one in found if one.check is check] or [unassessed(check, scope, NOT_ENABLED)])
+            for check in checks_of(scope.framework)
+        )
+
+    async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
+        timelines = await self._timelines(scope, from_ms, to_ms)
+        found = {}
+        for check in checks_of(scope.framework):
+            found[check] = periods_of(check, timelines, from_ms, to_ms)
+            await asyncio.sleep(0)
+        return found
+
+    async def enabled_since(self, scope: Scope) -> int:
+        """Returns when this very scope was last enabled, as far as its history goes back; 0 if it is not enabled."""
+        since = 0
+        async for kept in self._entries.each(folder_of(scope)):
+            since = (since or kept.value.at_ms) if kept.value.marks or kept.value.gap else 0
+            await asyncio.sleep(0)
+        return since
+
+    async def _bearing_on(self, scope: Scope) -> list[ScopeStatus]:
+        return [sheet for prefix in _prefixes(scope) for sheet in await self.sheets(prefix)]
+
+    async def _timelines(self, scope: Scope, from_ms: int, to_ms: int) -> list[Sequence[Entry]]:
+        timelines: dict[str, list[Entry]] = defaultdict(list)
+        counts, oldest = Counter[str](), dict[str, int]()
+        for prefix in _prefixes(scope):
+            async for kept in self._entries.each(prefix):
+                line = timelines[folder := kept.name.rpartition("/")[0] + "/"]
+                counts[folder] += 1
+                oldest.setdefault(folder, kept.value.at_ms)
+                if kept.value.at_ms <= from_ms:
+                    line.clear()
+                if kept.value.at_ms < to_ms:
+                    line.append(kept.value)
+                await asyncio.sleep(0)
+        for folder, count in counts.items():
+            if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # what was trimmed may have been a violation
+                timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
+        for sheet in await self._bearing_on(scope):
+            if sheet.is_stale(self._clock.unix_ms()):
+                timelines[folder_of(sheet.scope)].append(Entry(at_ms=sheet.looked_ms + 1, gap=True))
+        return list(timelines.values())
+
+
+def folder_of(scope: Scope) -> str:
+    return f"{scope.framework}/{scope.bucket or CLUSTER}/"
+
+
+def _prefixes(scope: Scope) -> tuple[str, ...]:
+    """Returns the prefixes to read. A bucket's scope includes the cluster's, and the cluster's includes all buckets."""
+    return (folder_of(scope), folder_of(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)

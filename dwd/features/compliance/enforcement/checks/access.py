@@ -1,0 +1,97 @@
+"""The checks of who gets in."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.formats.compliance import PURPOSE_HEADER, CheckFinding, CheckId, Scope, State
+from dwd.features.compliance.enforcement.checks.buckets import sample_of
+from dwd.features.compliance.enforcement.core.grants import EMERGENCY_SECONDS_MAX, REVIEW_MS, Purpose
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.self_test_client import NAME, PREFIX, Persona, SelfTestClient, self_test_key
+from dwd.features.compliance.enforcement.sessions import Sessions
+from dwd.features.intrusion.core.detectors import Detector
+from dwd.features.intrusion.core.settings import LIMITS
+from dwd.features.intrusion.lockout_filter import LOCKED_OUT
+from dwd.meta.view import ControlView
+from dwd.objects.s3client.core.requests import Request
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AccessChecks:
+    """`rehearsal` has the monitor count the failures of one key apart from all others, and forget them afterwards."""
+
+    view: ControlView
+    clock: Clock
+    canary: SelfTestClient
+    register: GrantStore
+    sessions: Sessions
+    rehearsal: Callable[[str], AbstractContextManager[object]]
+
+    async def anonymous(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.STRANGER, await sample_of(self.view, scope), read(), plain=self._plain)
+        return answer.require(CheckId.ANONYMOUS, "an unsigned read")
+
+    async def unique_user(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.SHARED_KEY, await sample_of(self.view, scope), read())
+        return answer.require(CheckId.UNIQUE_USER, "a read with a key that is assigned to nobody")
+
+    async def least_privilege(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read())
+        return answer.require("objects.access_denied", "a read by a user whom the bucket gives no right")
+
+    async def purpose(self, scope: Scope) -> str:
+        bucket, other = await sample_of(self.view, scope), replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH})
+        _ = (await self.canary.s3(Persona.PERSON, bucket, read())).require(CheckId.PURPOSE, "a read without a grant")
+        answer = await self.canary.s3(Persona.GRANTED, bucket, other)
+        return answer.require(CheckId.PURPOSE, "a read without a grant, or for another purpose,")
+
+    async def minimum_necessary(self, scope: Scope) -> str:
+        beside = Request(method="GET", key=self_test_key().replace(PREFIX, PREFIX[:-1] + "-"))
+        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), beside)
+        return answer.require(CheckId.MINIMUM_NECESSARY, "a read outside the prefix of the grant")
+
+    async def reviews(self, scope: Scope) -> CheckFinding | None:
+        late = self.clock.unix_ms() - REVIEW_MS
+        async for _, one in self.register.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
+            if one.review is None and one.is_over(late):
+                why = f"the emergency access {one.id} of {one.person} was not reviewed within 3 days"
+                return CheckFinding(
+                    state=State.VIOLATED, why=why, hint=f"run `dwctl compliance break-glass review {one.id}`"
+                )
+        return None
+
+    async def break_glass(self, _scope: Scope) -> str:
+        """No bucket can have the name that it gives, so nothing would be opened even if it were not refused."""
+        wish = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
+        proof = ""
+        for wrong in ({"reason": ""}, {"seconds": EMERGENCY_SECONDS_MAX + 1}):
+            answer = await self.canary.call("Compliance/OpenBreakGlass", wish | wrong, carry_out=True)
+            answer = replace(answer, admitted=answer.admitted or answer.code == "objects.no_such_bucket")
+            proof = answer.require(CheckId.BREAK_GLASS, "emergency access without a reason, or for over 4 hours,")
+        return proof
+
+    async def logoff(self, _scope: Scope) -> str:
+        answer = await self.canary.call("Admin/CreateUser", {"name": NAME}, idle_ms=self.sessions.limit_ms)
+        return answer.require(CheckId.LOGOFF, "a change by an operator whose session was idle")
+
+    async def lockout(self, scope: Scope) -> str:
+        bucket, limit = await sample_of(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
+        with self.canary.issued(Persona.GRANTED, bucket) as keys, self.rehearsal(keys.access_key):
+            for _ in range(limit):
+                await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._plain)
+            answer = await self.canary.send(keys, bucket, read(), plain=self._plain)
+        return answer.require(LOCKED_OUT, f"the right secret after {limit} wrong ones")
+
+    @property
+    def _plain(self) -> bool:
+        """Some refusals come before that of plain HTTP, so they can be tried on a node without TLS too."""
+        return self.canary.s3_door is not None and self.canary.s3_door.pin is None
+
+
+def read() -> Request:
+    """Returns the read of an object that does not exist."""
+    return Request(method="GET", key=self_test_key())

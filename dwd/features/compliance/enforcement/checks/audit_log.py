@@ -1,0 +1,136 @@
+"""Checks the audit log, and looks for changes that bypass it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.base.formats.audit.events import AuditEvent
+from dwd.base.formats.compliance import REFUSAL, CheckFinding, CheckId, Framework, NotRefused, Scope, State
+from dwd.base.settings.declaration import AnySetting
+from dwd.base.settings.frameworks import ENABLED
+from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.audit.retention.settings import HOT_PERIOD, RETENTION_YEARS
+from dwd.features.compliance.enforcement.checks.access import read
+from dwd.features.compliance.enforcement.checks.buckets import sample_of
+from dwd.features.compliance.enforcement.core.baseline import differing
+from dwd.features.compliance.enforcement.self_test_client import Answer, Persona, SelfTestClient, self_test_key
+from dwd.features.compliance.enforcement.settings import LOGOFF
+from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
+from dwd.meta.view import ControlView
+from dwd.net.middleware.chain import AuditHook, Middleware
+from dwd.net.middleware.request import Request
+from dwd.objects.s3client.core.requests import Request as S3Request
+
+SKEW_MS = 60_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AuditChecks:
+    view: ControlView
+    clock: Clock
+    canary: SelfTestClient
+    middleware: Middleware
+    trail: AuditLog
+    reader: AuditReader
+    watch: SettingsWatch
+
+    async def recording(self, _scope: Scope) -> CheckFinding | None:
+        """Checks recording. An unavailable audit log is no violation, because access is refused meanwhile."""
+        if self.trail.available():
+            return None
+        return CheckFinding(
+            state=State.NOT_ASSESSED, why="the audit trail records nothing now", hint="run `dwctl doctor`"
+        )
+
+    async def access(self, scope: Scope) -> str:
+        bucket, began = await sample_of(self.view, scope), self.clock.unix_ms()
+        with self._trail_down_for_canaries():
+            delete = await self.canary.s3(Persona.GRANTED, bucket, S3Request(method="DELETE", key=self_test_key()))
+            _ = delete.require(CheckId.AUDIT_ACCESS, "a deletion that could not be recorded")
+            unrecorded = await self.canary.s3(Persona.OWNER, bucket, read())
+        proof = unrecorded.require(CheckId.AUDIT_ACCESS, "access that could not be recorded")
+        recorded = await self.canary.s3(Persona.OWNER, bucket, read())
+        _ = await self.reader.head(fresh=True)
+        query = Query(since_ms=began - SKEW_MS, bucket=bucket, request_id=recorded.request_id, newest_first=True)
+        if not (found := (await self.reader.query(query, limit=1)).records):
+            raise NotRefused("compliance.not_recorded", "a read left no record in the trail", hint="run `dwctl doctor`")
+        return f"{proof}, and a read is record {found[0].sequence} of the trail"
+
+    async def retention(self, scope: Scope) -> str:
+        years = RETENTION_YEARS.of(self.view.topology())
+        if scope.framework is Framework.PCI:
+            _ = (await plan(self.canary, HOT_PERIOD, "89d")).require(CheckId.AUDIT_RETENTION, "keeping 89 days at hand")
+        answer = await plan(self.canary, RETENTION_YEARS, str(years - 1))
+        expected = answer.code if answer.code == "settings.bad_value" else "settings.retention_shortened"
+        return answer.require(expected, f"keeping the trail for less than {years} years")
+
+    async def drift(self, _scope: Scope) -> CheckFinding | None:
+        hint = "find out who did; then undo it, or set the value with its verb"
+        return CheckFinding(state=State.VIOLATED, why=found, hint=hint) if (found := self.watch.drift()) else None
+
+    async def changes(self, scope: Scope) -> str:
+        expected, stored = self.watch.look()
+        if expected is None or LOGOFF.name not in differing(expected.texts(), {**stored, LOGOFF.name: "canary"}):
+            raise NotRefused(
+                "compliance.not_found", "a forged setting was not found", hint="report this as a bug of dwd"
+            )
+        answer = await plan(self.canary, ENABLED[scope.framework], "off", bucket=scope.bucket)
+        proof = answer.require("settings.switch", "switching the framework off as a setting")
+        return f"{proof}, and a value forged in a copy of the settings was found"
+
+    @contextmanager
+    def _trail_down_for_canaries(self) -> Iterator[None]:
+        real = self.middleware.witness
+        self.middleware.witness = real and _SelfTestHook(real, RequestAuditor(_DownAuditLog(), self.clock))
+        try:
+            yield
+        finally:
+            self.middleware.witness = real
+
+
+async def plan(canary: SelfTestClient, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
+    """Validates a change of a setting exactly as a real change is validated."""
+    wish = {"name": setting.name, "value": value, "bucket": bucket}
+    return await canary.call("ClusterSettings/PlanSettings", {"wishes": [wish]}, carry_out=True)
+
+
+class _DownAuditLog:
+    def note(self, act: AuditEvent | bytes) -> None:
+        """Keeps nothing."""
+
+    async def record(self, act: AuditEvent | bytes) -> None:  # noqa: ARG002 - nothing is recorded
+        raise Unavailable("audit.unavailable", "this trail has no quorum")
+
+    def available(self) -> bool:
+        return True
+
+
+class _SelfTestHook:
+    """Gives the self-test its own audit hook. Its refusal becomes a 403, so that the test uses no error budget."""
+
+    def __init__(self, real: AuditHook, of_canaries: AuditHook) -> None:
+        self._real, self._of_canaries = real, of_canaries
+
+    async def begin(self, request: Request) -> None:
+        with self._witness(request) as witness:
+            await witness.begin(request)
+
+    async def conclude(self, request: Request) -> None:
+        with self._witness(request) as witness:
+            await witness.conclude(request)
+
+    @contextmanager
+    def _witness(self, request: Request) -> Iterator[AuditHook]:
+        if not request.canary:
+            yield self._real
+            return
+        try:
+            yield self._of_canaries
+        except Unavailable as error:
+            raise PermissionDenied(REFUSAL + CheckId.AUDIT_ACCESS, error.message) from error

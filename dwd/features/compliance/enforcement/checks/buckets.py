@@ -1,0 +1,38 @@
+"""Finds the buckets that a scope stands for."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+from dwd.base.errors import Unavailable
+from dwd.base.formats.compliance import Scope
+from dwd.features.audit.retention.archive import BUCKET_PREFIX
+from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
+from dwd.meta.view import ControlView
+
+BUCKETS_A_TURN = 50
+
+
+async def buckets_of(view: ControlView, scope: Scope) -> AsyncIterator[BucketRow]:
+    """Yields them by name, and lets the event loop turn between."""
+    pages = [filter(None, [view.bucket(scope.bucket)])] if scope.bucket else view.bucket_pages()
+    for page in pages:
+        for number, row in enumerate(page, 1):
+            if row.state is BucketState.ACTIVE and (scope.bucket or not _is_the_clusters_own(view, row)):
+                yield row
+            if number % BUCKETS_A_TURN == 0:
+                await asyncio.sleep(0)
+
+
+async def sample_of(view: ControlView, scope: Scope) -> str:
+    """Returns the bucket on which self-tests are tried. Raises Unavailable."""
+    async for row in buckets_of(view, scope):
+        return row.name
+    raise Unavailable("compliance.no_bucket", "there is no bucket to try it on", hint="create one")
+
+
+def _is_the_clusters_own(view: ControlView, row: BucketRow) -> bool:
+    """The sealed audit trail lies in a bucket that a disabled user of the same name owns."""
+    owner = view.user(row.owner) if row.owner == row.name and row.name.startswith(BUCKET_PREFIX) else None
+    return owner is not None and owner.standing is Standing.DISABLED

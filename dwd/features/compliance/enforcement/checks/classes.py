@@ -1,0 +1,184 @@
+"""The checks of data classes and of card numbers.
+
+A canary's write carries a precondition that cannot hold, so it stores nothing even where it is not refused. No
+self-test tries to delete a real version: it asks the guard that all deletions ask.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+
+from dwd.base.card_numbers import is_card_number
+from dwd.base.errors import DwError, InvalidArgument, Unavailable
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.formats.classification import Classification, DataClass, Hold, Label
+from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.ids import LogIndex, stamp_of
+from dwd.features.compliance.classification.disposal.arguments import read_disposal
+from dwd.features.compliance.classification.disposal.job import require_no_hold
+from dwd.features.compliance.classification.write_screen import CARD_NUMBER, UNCLASSIFIED, require_class, write_rules_of
+from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
+from dwd.features.compliance.enforcement.self_test_client import self_test_key
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.view import ControlView
+from dwd.objects.bodies import GivenBody
+from dwd.objects.class_retention import require_deletable
+from dwd.objects.context import Context
+from dwd.objects.core.headers import encode_headers
+from dwd.objects.put import put
+from dwd.objects.transfer.own_bucket import CALL_SECONDS, TRANSFER
+from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.runtime.observability.logs import rendered
+
+_NEVER = Precondition(if_match=("canary",))
+_GOT_THROUGH = frozenset({"objects.no_such_key", "objects.precondition_failed"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClassChecks:
+    view: ControlView
+    objects: Context
+
+    async def classification(self, scope: Scope) -> str:
+        async for row in buckets_of(self.view, scope):
+            if not self.view.classification(row.name).of(self_test_key(), {}):
+                with refusal("a write without a class", UNCLASSIFIED):
+                    await self._write(row.name, Label(data_class=DataClass.PUBLIC), b"canary")
+                return f"a write without a class was refused ({UNCLASSIFIED})"
+        bucket = await sample_of(self.view, scope)
+        with refusal("an object without a class", UNCLASSIFIED):
+            require_class(write_rules_of(self.view.topology(), bucket), bucket, frozenset())
+        return f"every key has a class, and the screen of writes refused an object without one ({UNCLASSIFIED})"
+
+    async def keeping(self, scope: Scope) -> CheckFinding | None:
+        found = False
+        async for row in buckets_of(self.view, scope):
+            keeps = self.view.classification(row.name).keeps
+            if keeps and not row.object_lock:
+                why = f"the classes of {row.name} keep data, but the bucket has no object lock"
+                return CheckFinding(state=State.VIOLATED, why=why, hint="set the retention or the hold again")
+            if keeps and (key := self.view.named_key(row.at_rest.named_key)) and key.standing is Standing.DISABLED:
+                why = f"the classes of {row.name} keep data that cannot be read, because the key {key.name} is disabled"
+                return CheckFinding(state=State.VIOLATED, why=why, hint=f"run `dwctl keyring enable {key.name}`")
+            found |= keeps
+        why = "no class has a retention or a hold"
+        return (
+            None if found else CheckFinding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
+        )
+
+    async def retention(self, scope: Scope) -> str:
+        now = self.objects.clock.unix_ms()
+        async for bucket, classification, label in self._labels(scope):
+            classes = frozenset({label.data_class})
+            if classification.hold_on(classes) or classification.kept_until(classes, now):
+                what = f"deleting a new version of {label.data_class} data in {bucket}"
+                with refusal(what, "classification.held", "classification.retained"):
+                    require_deletable(classification, _version(bucket, label, now), now)
+                return f"the guard of deletions refused {what}"
+        raise Unavailable("compliance.nothing_kept", "no class has a retention or a hold", hint="set one")
+
+    async def disposal(self, scope: Scope) -> str:
+        bucket = await sample_of(self.view, scope)
+        with refusal("a disposal without a reason", "classification.reason"):
+            read_disposal({"bucket": bucket})
+        wish = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
+        held = replace(self.view.classification(bucket), holds=(Hold(name="canary", data_class=DataClass.PHI),))
+        with refusal("the disposal of a class that is on hold", "disposal.held"):
+            require_no_hold(wish, held)
+        return "the job's guards refused a disposal without a reason, and one of a class under a canary's hold"
+
+    async def outside_pci(self, scope: Scope) -> CheckFinding | None:
+        async for _ in self._not_pci(scope):
+            return None
+        return CheckFinding(state=State.NOT_APPLICABLE, why="there is no place that is not classified pci")
+
+    async def card_numbers(self, scope: Scope) -> str:
+        async for bucket, label in self._not_pci(scope):
+            with refusal("a write of a card number", CARD_NUMBER):
+                await self._write(bucket, label, _card_number().encode())
+            unseen = "older, restored and replicated objects were not searched"
+            return f"a write of a card number outside the class pci was refused ({CARD_NUMBER}); {unseen}"
+        raise Unavailable("compliance.all_pci", "there is no place that is not classified pci")
+
+    async def masking(self, _: Scope) -> str:
+        number = _card_number()
+        act = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
+        told = {
+            "a line of the log": rendered("canary", key=number),
+            "an error": str(InvalidArgument("compliance.canary", number)),
+            "a record of the trail": encode_event(act).decode(errors="replace"),
+        }
+        for where, text in told.items():
+            if number in text:
+                raise NotRefused("compliance.not_refused", f"{where} kept a card number", hint="report this as a bug")
+        return "a card number was masked in a line of the log, an error and a record of the trail"
+
+    async def _labels(self, scope: Scope) -> AsyncIterator[tuple[str, Classification, Label]]:
+        async for row in buckets_of(self.view, scope):
+            classification = self.view.classification(row.name)
+            for label in classification.labels:
+                yield row.name, classification, label
+
+    async def _not_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
+        """Yields where a canary is not PCI. Places with a class come first, for SOC 2 refuses the others sooner."""
+        async for bucket, classification, label in self._labels(scope):
+            if DataClass.PCI not in classification.of(label.prefix + self_test_key(), _tags(label)):
+                yield bucket, label
+        async for row in buckets_of(self.view, scope):
+            if not self.view.classification(row.name).of(self_test_key(), {}):
+                yield row.name, Label(data_class=DataClass.PUBLIC)
+
+    async def _write(self, bucket: str, at: Label, data: bytes) -> None:
+        await put(
+            self.objects,
+            TRANSFER,
+            bucket,
+            at.prefix + self_test_key(),
+            GivenBody(data),
+            headers=ObjectHeaders(tags=_tags(at)),
+            precondition=_NEVER,
+            deadline=self.objects.clock.monotonic() + CALL_SECONDS,
+        )
+
+
+@contextmanager
+def refusal(what: str, *codes: str) -> Iterator[None]:
+    """Raises NotRefused unless the block ends with one of these codes. Any other error goes on: it came between."""
+    try:
+        yield
+    except DwError as error:
+        if error.code in codes:
+            return
+        if error.code not in _GOT_THROUGH:
+            raise
+    raise NotRefused("compliance.not_refused", f"{what} was not refused", hint="report this as a bug of dwd")
+
+
+def _tags(label: Label) -> dict[str, str]:
+    return dict([label.tag]) if label.tag else {}
+
+
+def _version(bucket: str, label: Label, now_unix_ms: int) -> ObjectRow:
+    return ObjectRow(
+        bucket=bucket,
+        key=label.prefix + self_test_key(),
+        size=0,
+        etag="",
+        modified=stamp_of(now_unix_ms),
+        changed=LogIndex(0),
+        headers=encode_headers(ObjectHeaders(tags=_tags(label))),
+        checksum="",
+        part_count=0,
+        manifest=0,
+        inline_bytes=0,
+    )
+
+
+def _card_number() -> str:
+    """Draws a new one each time, so that no list of allowed numbers has it."""
+    body = f"4{secrets.randbelow(10**14):014}"
+    return next(body + digit for digit in "0123456789" if is_card_number(body + digit))

@@ -1,0 +1,106 @@
+"""The checks of backups, drills and availability."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
+from dwd.base.ids import stamp_ms
+from dwd.base.slo.objectives import Indicator
+from dwd.base.units import DAY_MS
+from dwd.features.backup.capture.policy_cursors import policy_cursors
+from dwd.features.backup.catalogue.entries import Depth, Outcome, verify_results
+from dwd.features.backup.context import DrContext
+from dwd.features.compliance.enforcement.checks.audit_log import plan
+from dwd.features.compliance.enforcement.core.switches import place_of
+from dwd.features.compliance.enforcement.safeguards import Safeguards
+from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
+from dwd.features.drills.archive import Archive
+from dwd.features.drills.core.report import Result
+from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
+from dwd.features.slo.reader import SloReader
+
+BACKUP_DAYS_MAX = 31
+"""A backup, and a verification that reads its content, must be no older."""
+DRILL_DAYS_MAX = 366
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContinuityChecks:
+    dr: DrContext
+    clock: Clock
+    canary: SelfTestClient
+    safeguards: Safeguards
+
+    async def backed_up(self, scope: Scope) -> CheckFinding | None:
+        """One policy that is in order is enough."""
+        found = [self._lacking(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
+        if not found:
+            return _violated(f"no policy backs {place_of(scope)} up", "set one: `dwctl backup policy set`")
+        return found[0] if all(found) else None
+
+    async def backups(self, scope: Scope) -> str:
+        """The call goes through the checks of the door, and is never carried out."""
+        names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
+        answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _first(names)})
+        return answer.require(CheckId.BACKUPS, "removing the last policy")
+
+    async def drilled(self, _scope: Scope) -> CheckFinding | None:
+        scheduled, last = self.safeguards.drills(), Archive(self.dr).verdicts()
+        if not scheduled:
+            return _violated("no drill has a schedule", "give one a schedule: `dwctl drill schedule`")
+        for name in scheduled:
+            hint = f"run `dwctl drill run {name}`"
+            if name not in last or self._is_older(last[name].began_unix_ms, DRILL_DAYS_MAX):
+                return _violated(f"the drill {name} has not run within a year", hint)
+            if last[name].result is not Result.PASSED:
+                return _violated(f"the drill {name} did not pass", f"mend what its report names, then {hint}")
+        return None
+
+    async def drills(self, _scope: Scope) -> str:
+        answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _first(self.safeguards.drills())})
+        return answer.require(CheckId.DRILLS, "removing the last schedule of drills")
+
+    async def available(self, scope: Scope) -> CheckFinding | None:
+        for one in await SloReader(self.dr.meta, self.clock).current():
+            objective = one.objective
+            concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
+            if concerned and objective.indicator is Indicator.AVAILABILITY and (one.budget_left or 0) < 0:
+                why = f"the objective {objective.name} was missed over the last 30 days"
+                return _violated(why, f"see `dwctl slo explain {objective.name}`")
+        return None
+
+    async def availability(self, _scope: Scope) -> str:
+        answer = await plan(self.canary, HOLD_RISKY_WORK, "off")
+        return answer.require(CheckId.AVAILABILITY, "letting risky work go on without an error budget")
+
+    def _lacking(self, policy: str, repo: str) -> CheckFinding | None:
+        view = self.dr.meta.view
+        last = next(
+            (kept.value.last for kept in policy_cursors(self.dr).known(view, policy) if kept.name == policy), None
+        )
+        if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
+            return _violated(f"the policy {policy} has no backup of the last month", f"run `dwctl backup run {policy}`")
+        said = {kept.name: kept.value for kept in verify_results(self.dr, repo).known(view) if kept.name in set(Depth)}
+        hint = f"run `dwctl backup verify {repo} --depth content`"
+        if any(one.outcome is not Outcome.SUCCESSFUL for one in said.values()):
+            return _violated(f"the verification of the repository {repo} did not succeed", hint)
+        read_ms = max((one.ended_unix_ms for depth, one in said.items() if depth != Depth.CATALOGUE), default=0)
+        if self._is_older(read_ms, BACKUP_DAYS_MAX):
+            return _violated(f"the content of the repository {repo} was not verified in the last month", hint)
+        return None
+
+    def _is_older(self, unix_ms: int, days: int) -> bool:
+        return self.clock.unix_ms() - unix_ms > days * DAY_MS
+
+
+def _first(names: list[str]) -> str:
+    if not names:
+        raise Unavailable("compliance.came_between", "what was to be tried has just been removed")
+    return names[0]
+
+
+def _violated(why: str, hint: str) -> CheckFinding:
+    return CheckFinding(state=State.VIOLATED, why=why, hint=hint)

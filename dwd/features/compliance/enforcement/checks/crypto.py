@@ -1,0 +1,94 @@
+"""The checks of the policy on cryptography."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from dwd.base.clock import Clock
+from dwd.base.crypto_policy import AGE_DAYS_MAX, TLS_SUITES
+from dwd.base.errors import Unavailable
+from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope, State
+from dwd.base.ids import ClusterId, NodeId, Stamp
+from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, RENEWALS, Age, KeyAges
+from dwd.features.compliance.enforcement.checks.classes import refusal
+from dwd.features.compliance.enforcement.self_test_client import NAME
+from dwd.meta.core.control.rows import AccessKeyRow, Standing
+from dwd.net.http.tls import server_context, shakes_hands
+from dwd.net.keys.fips import failed_answers
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import request_certificate
+
+_WITH_CBC = "ECDHE-ECDSA-AES128-SHA256"
+_WEAK_SIGNATURES = CheckFinding(
+    state=State.VIOLATED,
+    why="a node takes Signature Version 2, which rests on SHA-1",
+    hint="remove s3.signature_v2 = true from every node",
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CryptoChecks:
+    """`signature_v2` is true if this node accepts that version even under a framework."""
+
+    ages: KeyAges
+    cluster: ClusterId
+    clock: Clock
+    signature_v2: bool
+    elsewhere: Callable[[CheckId], CheckFinding | None]
+    """Returns what another node has reported of itself."""
+
+    def own_violations(self) -> dict[str, CheckFinding]:
+        """Returns, by check, what only this node can see."""
+        found: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if self.signature_v2 else {}
+        if (age := self.ages.of_certificate()).too_old:
+            found[CheckId.KEY_AGE] = _too_old(age)
+        return found
+
+    async def weak_signatures(self, _: Scope) -> CheckFinding | None:
+        return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)
+
+    async def algorithms(self, _: Scope) -> str:
+        return await asyncio.to_thread(self._try_algorithms)
+
+    async def old_keys(self, _: Scope) -> CheckFinding | None:
+        for age in self.ages.oldest():
+            if age.too_old:
+                return _too_old(age)
+        return self.elsewhere(CheckId.KEY_AGE)
+
+    async def key_age(self, scope: Scope) -> str:
+        key = AccessKeyRow(access_key=NAME, user=NAME, sealed_secret=b"", standing=Standing.ENABLED, created=Stamp(0))
+        with refusal("an access key that is too old", KEY_TOO_OLD):
+            self.ages.require_young(key, scope.bucket)
+        unseen = "named keys, the authority and the certificates of HTTP listeners were not checked"
+        return f"the authorization check refused an access key that is too old ({KEY_TOO_OLD}); {unseen}"
+
+    def _try_algorithms(self) -> str:
+        if failed := failed_answers():
+            raise NotRefused(
+                "crypto.known_answers", f"{', '.join(failed)} failed", hint="see `dwctl compliance crypto`"
+            )
+        server, asked = server_context(), request_certificate()
+        certificate = create_authority(self.cluster, clock=self.clock).sign_node(
+            asked.request, NodeId(1), clock=self.clock
+        )
+        try:
+            with TemporaryDirectory() as folder:  # `ssl` reads keys from files only; nobody trusts this one
+                (pair := Path(folder, "pair.pem")).write_bytes(certificate + asked.key)
+                server.load_cert_chain(pair)
+        except OSError as error:
+            raise Unavailable("compliance.no_scratch", f"no temporary file could be used: {error.strerror}") from error
+        if not shakes_hands(server, TLS_SUITES):
+            raise Unavailable("compliance.no_handshake", "even an allowed handshake failed")
+        if shakes_hands(server, _WITH_CBC):
+            raise NotRefused("compliance.not_refused", "a TLS suite with CBC was taken", hint="report this as a bug")
+        return "a TLS context like the listeners' refused a suite with CBC, and all algorithms passed their tests"
+
+
+def _too_old(age: Age) -> CheckFinding:
+    why = f"the {age.kind} {age.name} is beyond the {AGE_DAYS_MAX[age.kind]} days that the policy allows"
+    return CheckFinding(state=State.VIOLATED, why=why, hint=RENEWALS[age.kind])

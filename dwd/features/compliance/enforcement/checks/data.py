@@ -1,0 +1,105 @@
+"""The checks of data in transit and at rest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
+from dwd.base.ids import job_name
+from dwd.base.units import first_few
+from dwd.features.compliance.enforcement.checks.access import read
+from dwd.features.compliance.enforcement.checks.buckets import buckets_of, sample_of
+from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
+from dwd.features.compliance.enforcement.safeguards import OUTLETS, how_to_encrypt
+from dwd.features.compliance.enforcement.self_test_client import NAME, Persona, SelfTestClient, self_test_key
+from dwd.meta.core.control.rows import Encryption
+from dwd.meta.view import ControlView
+from dwd.objects.access.public import ALL_BLOCKED
+from dwd.objects.access.stored_format import stored_block
+from dwd.objects.context import Context
+from dwd.objects.s3client.core.requests import Request
+from dwd.objects.transfer.mirrors import mirrors
+
+_AFTER_THE_BODY = frozenset({"s3.bad_digest", "objects.precondition_failed", "objects.no_such_key", ""})
+_NOT_ITS_MD5 = "AAAAAAAAAAAAAAAAAAAAAA=="
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataChecks:
+    view: ControlView
+    objects: Context
+    canary: SelfTestClient
+
+    async def tls(self, scope: Scope) -> str:
+        answer = await self.canary.s3(Persona.GRANTED, await sample_of(self.view, scope), read(), plain=True)
+        return answer.require(CheckId.TLS, "a signed read over plain HTTP")
+
+    async def unencrypted(self, scope: Scope) -> CheckFinding | None:
+        async for row in buckets_of(self.view, scope):
+            if row.at_rest.encryption is Encryption.OFF:
+                return _violated(f"the bucket {row.name} does not encrypt", how_to_encrypt(row.name))
+        return await PlaintextSearch(self.objects).probe(scope)
+
+    async def encryption(self, scope: Scope) -> str:
+        bucket = await sample_of(self.view, scope)
+        answer = await self.canary.call("Keys/SetBucketAtRest", {"name": bucket, "encryption": "off"})
+        proof = answer.require(CheckId.ENCRYPTION, "turning encryption off")
+        return f"{proof}, and {await PlaintextSearch(self.objects).prove(scope)}"
+
+    async def outlets(self, scope: Scope) -> CheckFinding | None:
+        outward = {one.spec.between.here: job_name(one.job.job) for one in mirrors(self.view) if one.spec.outward}
+        unknown = None
+        async for row in buckets_of(self.view, scope):
+            if job := outward.get(row.name):
+                return _violated(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
+            for finding in self._open_doors(row.name):
+                return finding
+            unknown = unknown or self._other_regions(row.name)
+        return unknown
+
+    async def egress(self, scope: Scope) -> str:
+        bucket, canary = await sample_of(self.view, scope), self.canary
+        mirror = {"kind": "bucket.mirror", "arguments": {"here": bucket, "remote": NAME, "outward": "yes"}}
+        share = {"bucket": bucket, "key": self_test_key()}
+        unblock = Request(method="DELETE", query=(("publicAccessBlock", ""),))
+        _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
+        _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "making a link")
+        with canary.issued(Persona.GRANTED, bucket) as keys:
+            _ = (await canary.send(keys, bucket, read(), presigned=True)).require(CheckId.EGRESS, "a presigned link")
+            answer = await canary.send(keys, bucket, unblock)
+        return answer.require(CheckId.EGRESS, "a mirror, a link, or unblocking public access")
+
+    async def validation(self, scope: Scope) -> str:
+        bucket, never = await sample_of(self.view, scope), {"if-match": '"canary"'}
+        bare = Request(method="PUT", key=self_test_key(), headers=never, document=b"canary", streams=True)
+        wrong = Request(method="PUT", key=bare.key, headers={**never, "content-md5": _NOT_ITS_MD5}, document=b"canary")
+        answer = await self.canary.s3(Persona.GRANTED, bucket, bare)
+        proof = answer.require(CheckId.VALIDATION, "an upload without a checksum")
+        answer = await self.canary.s3(Persona.OWNER, bucket, wrong)
+        if answer.code not in _AFTER_THE_BODY:  # the bucket's rules or classes refused it unread
+            return proof
+        return answer.require("s3.bad_digest", "an upload without a checksum, or with a wrong one,")
+
+    def _open_doors(self, bucket: str) -> Iterator[CheckFinding]:
+        documents = self.view.documents(bucket)
+        if stored_block(documents) != ALL_BLOCKED:
+            yield _violated(f"{bucket} does not block all public access", "turn on all four with PutPublicAccessBlock")
+        for kind, operation in OUTLETS.items():
+            if documents.get(kind):
+                yield _violated(f"the {kind} of {bucket} tells the names of objects", f"empty it with {operation}")
+        if self.view.replication(bucket).hook:
+            yield _violated(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
+
+    def _other_regions(self, bucket: str) -> CheckFinding | None:
+        """Encryption travels with a bucket, and the links have TLS. Each region has its own holders and grants."""
+        federation = self.view.federation()
+        others = [one.name for one in federation.others() if not one.witness] if federation else []
+        if not others or not self.view.shared_bucket(bucket):
+            return None
+        why = f"{bucket} is also served in {first_few(others)}, and this region cannot see what is enforced there"
+        return CheckFinding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")
+
+
+def _violated(why: str, hint: str) -> CheckFinding:
+    return CheckFinding(state=State.VIOLATED, why=why, hint=hint)

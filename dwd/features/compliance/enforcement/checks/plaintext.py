@@ -1,0 +1,105 @@
+"""Searches all versions in a scope's buckets for one that is not encrypted, a bounded step at a time.
+
+Turning encryption on leaves older objects as they are, so the setting of a bucket proves nothing about them. The
+search keeps its position in control, and any node can take the next step.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Unavailable
+from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.units import DAY_MS, counted, format_time
+from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
+from dwd.features.compliance.enforcement.checks.buckets import buckets_of
+from dwd.features.compliance.enforcement.core.plaintext import Search
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
+from dwd.meta.core.shard.ranges import LAST
+from dwd.meta.range_scan import next_page
+from dwd.meta.records import CALL_SECONDS, Kept, Records, until_uncontended
+from dwd.net.keys.data_keys import FORMAT, Scheme
+from dwd.objects.context import Context
+
+ROWS_A_STEP, PAGES_A_STEP = 65_536, 200
+REPEAT_MS = DAY_MS
+"""A search of several steps is repeated after so long. A shorter one is repeated by every self-test."""
+_PLAIN = (b"[]", f"[{FORMAT:02X}{Scheme.NONE:02X}]".encode())
+_UNFINISHED = "its objects are still being searched for plaintext"
+_WAIT = "the search goes on by itself"
+_STORE_AGAIN = "store them again, and delete their old versions"
+
+
+@dataclass(frozen=True, slots=True)
+class PlaintextSearch:
+    objects: Context
+
+    async def probe(self, scope: Scope) -> CheckFinding | None:
+        """Takes the next step of a search that is under way, and otherwise asks nobody."""
+        known = self._records().known(self.objects.meta.view, folder_of(scope))
+        if not known or not known[0].value.is_running:
+            return None
+        search = await self._advance(scope, begin=False)
+        if search.found:
+            return CheckFinding(state=State.VIOLATED, why=_found(search), hint=_STORE_AGAIN)
+        return None if search.clean_ms else CheckFinding(state=State.NOT_ASSESSED, why=_UNFINISHED, hint=_WAIT)
+
+    async def prove(self, scope: Scope) -> str:
+        """Returns what the last whole search saw. Raises NotRefused, and Unavailable until a search has ended."""
+        search = await self._advance(scope, begin=True)
+        if search.found:
+            raise NotRefused("compliance.unencrypted", _found(search), hint=_STORE_AGAIN)
+        if not search.clean_ms:
+            raise Unavailable("compliance.searching", _UNFINISHED, hint=_WAIT)
+        seen = counted(search.clean_rows, "version")
+        return f"a search of all {seen}, begun {format_time(search.clean_ms)}, found no plaintext"
+
+    async def _advance(self, scope: Scope, *, begin: bool) -> Search:
+        records, name = self._records(), folder_of(scope)
+
+        async def attempt() -> Search:
+            kept: Kept[Search] | None = await records.find(name)
+            old, now_ms = kept.value if kept else Search(), self.objects.clock.unix_ms()
+            is_due = old.clean_steps <= 1 or not 0 <= now_ms - old.clean_ms < REPEAT_MS
+            search = old.begun(now_ms) if begin and is_due and not old.is_running else old
+            if search.is_running:
+                search = await self._step(scope, search)
+            if search != old:
+                await records.put(name, search, expected=kept.revision if kept else ABSENT)
+            return search
+
+        return await until_uncontended(f"{SEARCHES}/{name}", attempt)
+
+    async def _step(self, scope: Scope, search: Search) -> Search:
+        """Stops in front of a page with plaintext, so that the next step looks there again."""
+        meta, clock, pages, rows_max = self.objects.meta, self.objects.clock, 0, search.rows + ROWS_A_STEP
+        async for row in buckets_of(meta.view, scope):
+            if row.name < search.bucket:
+                continue
+            if row.name > search.bucket:
+                search = replace(search, bucket=row.name, first=b"", below=0)
+            query: ScanObjects | None = ScanObjects(
+                bucket=row.name,
+                first=search.first,
+                below=search.below,
+                end=LAST,
+                facts=(ObjectFact.SEALING,),
+                versions=True,
+            )
+            while query is not None:
+                search = replace(search, first=query.first, below=query.below)
+                if pages >= PAGES_A_STEP or search.rows >= rows_max:
+                    return replace(search, steps=search.steps + 1, found=False)
+                page, query = await next_page(meta, query, deadline=clock.monotonic() + CALL_SECONDS)
+                if any(plain in column for column in page.columns for plain in _PLAIN):
+                    return replace(search, found=True, clean_ms=0)
+                pages, search = pages + 1, replace(search, rows=search.rows + page.rows)
+        return search.ended()
+
+    def _records(self) -> Records[Search]:
+        return Records(SEARCHES, Search, meta=self.objects.meta, clock=self.objects.clock)
+
+
+def _found(search: Search) -> str:
+    return f"{search.bucket} holds objects from before it was encrypted"

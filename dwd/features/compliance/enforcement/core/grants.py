@@ -1,0 +1,147 @@
+"""People, their grants, and the decision whether a grant covers a request.
+
+A grant only narrows. The bucket's owner, policy and access lists must allow the request too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.escaping import shell_word
+from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.units import DAY_MS, first_few
+from dwd.features.compliance.enforcement.core.switches import refusal
+from dwd.net.middleware.request import OF_OBJECTS, Effect
+
+EMERGENCY_SECONDS_MAX = 4 * 3_600
+REVIEW_MS = 3 * DAY_MS
+"""Emergency access is to be reviewed within this time after its end."""
+
+
+class Purpose(StrEnum):
+    """Why somebody uses health information. Source: 45 CFR 164.502(a), 164.506 and 164.512."""
+
+    TREATMENT = "treatment"
+    PAYMENT = "payment"
+    OPERATIONS = "operations"
+    RESEARCH = "research"
+    PUBLIC_HEALTH = "public-health"
+    LEGAL = "legal"
+    PATIENT = "patient"
+    """The patient asked for their own records."""
+    EMERGENCY = "emergency"
+    """Only break-glass access has it."""
+
+
+class GrantRole(StrEnum):
+    READER = "reader"
+    WRITER = "writer"
+    EDITOR = "editor"
+    CUSTODIAN = "custodian"
+
+
+EFFECTS = {
+    GrantRole.READER: frozenset({Effect.LIST, Effect.READ}),
+    GrantRole.WRITER: frozenset({Effect.WRITE}),
+    GrantRole.EDITOR: OF_OBJECTS - {Effect.DELETE},
+    GrantRole.CUSTODIAN: OF_OBJECTS,
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Holder:
+    """The one person who has an access key or a token. `purpose` holds for requests that state none."""
+
+    person: str
+    purpose: Purpose | None = None
+    by: str = ""
+    since_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Review:
+    justified: bool
+    note: str
+    by: str
+    at_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Grant:
+    """Lets a person work with the keys under a prefix. Break-glass access is one too, with a reason and a review."""
+
+    id: str = ""
+    bucket: str
+    bucket_created: int = 0
+    """The stamp of the bucket, so that a later one of the same name inherits nothing."""
+    person: str
+    role: GrantRole
+    purpose: Purpose
+    prefix: str = ""
+    from_ms: int = 0
+    until_ms: int = 0
+    """0: until it is revoked."""
+    by: str = ""
+    reason: str = ""
+    review: Review | None = None
+
+    @property
+    def name(self) -> str:
+        """The name of its record."""
+        return f"{self.bucket}/{self.person}/{self.id}"
+
+    def is_over(self, now_ms: int) -> bool:
+        return 0 < self.until_ms <= now_ms
+
+    def state(self, now_ms: int) -> str:
+        if self.review is not None:
+            return "justified" if self.review.justified else "unjustified"
+        if not self.is_over(now_ms):
+            return "active"
+        return "unreviewed" if self.purpose is Purpose.EMERGENCY else "ended"
+
+    def covers(self, effect: Effect, key: str) -> bool:
+        """For a listing, `key` is its prefix."""
+        return effect in EFFECTS[self.role] and key.startswith(self.prefix)
+
+
+@dataclass(slots=True)
+class Need:
+    """What a person wants to do. `purpose` is empty where none was stated."""
+
+    person: str
+    bucket: str
+    effect: Effect
+    key: str
+    purpose: str
+
+
+def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:
+    """Returns the grant that lets the request in, of those in force. Raises PermissionDenied.
+
+    Emergency access is used only where no ordinary grant will do.
+    """
+    covering = [one for one in grants if one.covers(need.effect, need.key)]
+    fitting = [one for one in covering if one.purpose == need.purpose] if need.purpose else covering
+    if fitting and all(one.purpose is fitting[0].purpose for one in fitting):
+        return fitting[0]
+    held = list(grants)
+    for one in () if fitting else emergencies():
+        if one.covers(need.effect, need.key):
+            return one
+        held.append(one)
+    if covering:
+        said = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
+        purposes = first_few(sorted({one.purpose.value for one in covering}))
+        where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
+        hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
+        raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {said}", hint=hint)
+    ask = f"an admin gives one: `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
+    if held:
+        have = first_few((f"{one.role} of {one.prefix or 'all keys'}" for one in held), 3)
+        what = f"{need.person} is {have}, and may not {need.effect} this"
+        raise refusal(CheckId.MINIMUM_NECESSARY, Framework.HIPAA, what, hint=f"it needs a wider grant, and {ask}")
+    hint = f"{ask}; in an emergency: `dwctl compliance break-glass open`"
+    raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} has no grant for {need.bucket}", hint=hint)

@@ -1,0 +1,151 @@
+"""The states of checks, the history entries for their changes, and the periods that reports read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Protocol
+
+from dwd.base.formats.compliance import CheckId, Scope, State
+
+CONFIRM_MS = 55_000
+"""A sheet that has not changed is written again after so long, as proof that somebody still looks."""
+GAP_MS = 120_000
+"""A sheet that is older counts for nothing, and the time since it was written is a gap."""
+GAP_MS_OF_1_1 = 900_000
+NOBODY_LOOKED = "nobody looked"
+NOT_ENABLED = "the framework was not enabled"
+_RANKS = {state: rank for rank, state in enumerate(State)}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StatePeriod:
+    """A period in which a check had one state for one reason. A `gap` is a period without an assessment."""
+
+    from_ms: int
+    to_ms: int
+    state: State
+    why: str
+    gap: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckStatus:
+    """The current status of a check. `proof` describes the refusal in its last self-test, run at `tested_ms`."""
+
+    check: CheckId
+    scope: Scope
+    state: State
+    since_ms: int
+    why: str = ""
+    hint: str = ""
+    proof: str = ""
+    tested_ms: int = 0
+
+
+class CheckHistory(Protocol):
+    """A scope without a bucket stands for wherever the framework is enabled, and gets the worst state of those."""
+
+    async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
+        """Returns every check of the framework. Where that is not enabled, each is not assessed."""
+        ...
+
+    async def spans(self, scope: Scope, *, from_ms: int, to_ms: int) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
+        """Returns, for every check of the framework, spans that cover the period without holes, oldest first."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mark:
+    check: CheckId
+    state: State
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """How the checks of one scope stood from a time on. Without marks, either nobody looked or it was disabled."""
+
+    at_ms: int
+    marks: tuple[Mark, ...] = ()
+    gap: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScopeStatus:
+    """The status of all checks of one scope, and when it was last confirmed."""
+
+    scope: Scope
+    looked_ms: int
+    standings: tuple[CheckStatus, ...]
+    valid_ms: int = GAP_MS_OF_1_1
+    """Daemons up to 1.1 leave it out, and confirm a sheet every 10 minutes."""
+
+    def is_stale(self, now_ms: int) -> bool:
+        return now_ms - self.looked_ms > self.valid_ms
+
+    def marks(self) -> tuple[Mark, ...]:
+        return tuple(Mark(check=one.check, state=one.state, why=one.why) for one in self.standings)
+
+    def current(self, now_ms: int) -> tuple[CheckStatus, ...]:
+        """Returns the standings. Those of a stale sheet count for nothing, except that a violation stays one."""
+        if not self.is_stale(now_ms):
+            return self.standings
+        return tuple(
+            one if one.state is State.VIOLATED else unassessed(one.check, self.scope, NOBODY_LOOKED, self.looked_ms)
+            for one in self.standings
+        )
+
+
+def unassessed(check: CheckId, scope: Scope, why: str, since_ms: int = 0) -> CheckStatus:
+    return CheckStatus(check=check, scope=scope, state=State.NOT_ASSESSED, since_ms=since_ms, why=why)
+
+
+def entries_between(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: int) -> list[Entry]:
+    """Returns what the history gains when a sheet follows another. None stands for "not enabled"."""
+    gained = [Entry(at_ms=old.looked_ms + 1, gap=True)] if old is not None and old.is_stale(now_ms) else []
+    if gained or old is None or new is None or old.marks() != new.marks():
+        # The clock of a new leader may be behind, and the order of entries must hold all the same.
+        at_ms = max(now_ms, old.looked_ms + 1 if old else 0)
+        gained.append(Entry(at_ms=at_ms, marks=new.marks() if new else ()))
+    return gained
+
+
+def worst(standings: Iterable[CheckStatus]) -> CheckStatus:
+    """Returns the one with the worst state, and of those the oldest."""
+    return max(standings, key=lambda one: (_RANKS[one.state], -one.since_ms))
+
+
+def periods_of(
+    check: CheckId, timelines: Iterable[Sequence[Entry]], from_ms: int, to_ms: int
+) -> tuple[StatePeriod, ...]:
+    """Covers a period with the worst state that any scope had. Each timeline is that of one scope, oldest first."""
+    steps = sorted(
+        ((entry.at_ms, number, entry) for number, entries in enumerate(timelines) for entry in entries),
+        key=lambda step: step[:2],
+    )
+    holding: dict[int, StatePeriod] = {}
+    spans: list[StatePeriod] = []
+    began = from_ms
+    for at_ms, number, entry in (*steps, (to_ms, -1, Entry(at_ms=to_ms))):
+        if began < (ended := min(at_ms, to_ms)):
+            shown = max(holding.values(), key=lambda one: _RANKS[one.state], default=_DISABLED)
+            if spans and replace(spans[-1], from_ms=0, to_ms=0) == shown:
+                began = spans.pop().from_ms
+            spans.append(replace(shown, from_ms=began, to_ms=ended))
+            began = ended
+        if entry.gap or entry.marks:
+            holding[number] = _told(check, entry)
+        else:
+            holding.pop(number, None)
+    return tuple(spans)
+
+
+def _told(check: CheckId, entry: Entry) -> StatePeriod:
+    mark = next((one for one in entry.marks if one.check is check), None)
+    if mark is None:
+        return StatePeriod(from_ms=0, to_ms=0, state=State.NOT_ASSESSED, why=NOBODY_LOOKED, gap=True)
+    return StatePeriod(from_ms=0, to_ms=0, state=mark.state, why=mark.why)
+
+
+_DISABLED = StatePeriod(from_ms=0, to_ms=0, state=State.NOT_ASSESSED, why=NOT_ENABLED)

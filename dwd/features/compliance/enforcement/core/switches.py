@@ -1,0 +1,59 @@
+"""Says which checks apply to which bucket, and makes the errors of their refusals."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from functools import cache
+
+from dwd.base.errors import PermissionDenied
+from dwd.base.formats.compliance import REFUSAL, CheckId, Framework, Scope
+from dwd.base.settings.frameworks import ENABLED, scope_of
+from dwd.base.settings.proposal import Texts
+from dwd.features.compliance.enforcement.core.catalogue import checks_of
+
+SCOPES_MAX = 200
+"""Each is assessed by itself. Whoever needs more enables the framework for the cluster."""
+
+Guard = Mapping[CheckId, Framework]
+"""The checks that hold in one place, each with the first framework that asks for it."""
+
+
+class Switches:
+    """What the stored settings enable."""
+
+    def __init__(self, texts: Mapping[str, str]) -> None:
+        stored = Texts(texts)
+        named = dict.fromkeys(filter(None, map(scope_of, sorted(texts))))
+        self.scopes = tuple(one for one in named if ENABLED[one.framework].of(stored, bucket=one.bucket))
+        self.anywhere = _guard(frozenset(scope.framework for scope in self.scopes))
+        self.cluster = _guard(self.frameworks(""))
+        self._buckets = {scope.bucket: _guard(self.frameworks(scope.bucket)) for scope in self.scopes}
+
+    def frameworks(self, bucket: str) -> frozenset[Framework]:
+        return frozenset(scope.framework for scope in self.scopes if scope.bucket in {"", bucket})
+
+    def guard(self, bucket: str) -> Guard:
+        return self._buckets.get(bucket, self.cluster)
+
+    def asking(self, check: CheckId) -> Iterable[Scope]:
+        """Yields the scopes whose frameworks ask for a check."""
+        return (scope for scope in self.scopes if check in checks_of(scope.framework))
+
+
+def is_switch(key: str) -> bool:
+    return scope_of(key) is not None
+
+
+def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str) -> PermissionDenied:
+    """Returns the error of an enforcer. Strangers are not told the framework."""
+    control = f"{framework.label}, {check}" if framework else check
+    return PermissionDenied(REFUSAL + check, f"{control}: {what}", hint=hint, check=check.value)
+
+
+def place_of(scope: Scope) -> str:
+    return f"the bucket {scope.bucket}" if scope.bucket else "the cluster"
+
+
+@cache
+def _guard(frameworks: frozenset[Framework]) -> Guard:
+    return {check: one for one in reversed(Framework) if one in frameworks for check in checks_of(one)}

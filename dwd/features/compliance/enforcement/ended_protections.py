@@ -1,0 +1,69 @@
+"""Puts each end of a protection into the audit trail, also one that another region has brought about.
+
+Control writes the event in the transaction that ends the protection. The cursor moves only once the trail has the
+record, so a crash may repeat a record, and loses none.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import EventRow, ListEvents
+from dwd.meta.core.control.protections.stored import ENDED
+from dwd.meta.records import Records
+from dwd.runtime.worker import Progress
+
+KIND = "compliance.ends"
+ACTION = "compliance:ProtectionEnded"
+EVENTS_A_TURN = 100
+_ONE = "audited"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Audited:
+    """The number of the last event that the trail has."""
+
+    event: int
+
+
+class EndedProtections:
+    """The worker "compliance.ends", on the leader of control. While nothing ends it asks nobody."""
+
+    name = "compliance.ends"
+    idle_seconds = 10.0
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, trail: AuditLog) -> None:
+        self._meta, self._trail = meta, trail
+        self._cursors = Records(KIND, Audited, meta=meta, clock=clock)
+        self._searched = 0
+
+    async def work(self) -> Progress:
+        view = self._meta.view
+        if not self._meta.leads(CONTROL_GROUP) or view.topology_or_none() is None:
+            return Progress.IDLE
+        after = max([self._searched, *(kept.value.event for kept in self._cursors.known(view))])
+        page = view.events(ListEvents(after=after, kinds=(ENDED,), limit=EVENTS_A_TURN))
+        for event in page.events:
+            await self._trail.record(_act(event))
+        if page.events:
+            await self._cursors.put(_ONE, Audited(event=page.events[-1].event))
+        self._searched = page.events[-1].event if page.more else page.newest
+        return Progress.BUSY if page.more else Progress.IDLE
+
+
+def _act(event: EventRow) -> AuditEvent:
+    return AuditEvent(
+        at_ms=event.unix_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.OK,
+        action=ACTION,
+        bucket=next((one.removeprefix(subjects.bucket("")) for one in event.about), ""),
+        target=f"event/{event.event}",
+        detail=f"{event.text}, by {event.by}" if event.by else event.text,
+    )

@@ -1,0 +1,170 @@
+"""The check that all doors run after authentication: it refuses what the enabled frameworks forbid.
+
+Invariants: it decides from this node's memory, and asks control only before it would refuse for lack of news.
+Operators' calls that touch no object need no grant and no assigned token, so nothing here can lock them out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+
+from dwd.base.clock import Clock
+from dwd.base.errors import PermissionDenied
+from dwd.base.formats.compliance import PURPOSE_HEADER, REFUSAL, CheckId
+from dwd.features.compliance.enforcement.core.grants import Grant, Holder, Need, Purpose
+from dwd.features.compliance.enforcement.core.switches import Guard, Switches, refusal
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.safeguards import Safeguards, require_encrypted
+from dwd.features.compliance.enforcement.sessions import SIGN_IN_HEADER, Sessions
+from dwd.meta.client import MetaClient
+from dwd.meta.records import CALL_SECONDS
+from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
+from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
+from dwd.runtime.observability.metrics import Audience, counter
+
+TLS_VERSIONS = frozenset({"1.2", "1.3"})
+_WITH_SESSIONS = frozenset({Interface.GRPC, Interface.REST})
+"""The console and PostgreSQL end their own sessions, a runbook goes on without its starter, and S3 has none."""
+_NEED_A_SESSION = frozenset({Effect.ADMIN, Effect.INSPECT, Effect.POLICY})
+_UNATTENDED = frozenset(
+    {
+        "Operators/RenewOperator",
+        "Runbooks/ClaimRunbookScript",
+        "Runbooks/ReportRunbookScript",
+        "Runbooks/AbandonRunbookScript",
+    }
+)
+"""dwctl calls these by itself, so they are no sign of a person."""
+_LOOKS = frozenset({Effect.LIST, Effect.READ})
+_PRESENCE = "Admin/StatObject"
+"""With it a runbook sees that a restore has worked."""
+_BEYOND_ITS_KEY = "Admin/ListNeighbours"
+_UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
+_S3_DIGESTS = ("content-md5", "x-amz-trailer", *KIND_OF_HEADER)
+_REST_DIGESTS = ("content-md5", "content-digest")
+"""The headers that each API verifies against the body."""
+_COPIES = frozenset({"CopyObject", "UploadPartCopy"})
+
+_REFUSED = counter(
+    "dwd.compliance.refused",
+    "Requests that an enforcer refused, without those of self-tests",
+    "{request}",
+    labels=("check",),
+    needed_by=Audience.OWNERS,
+)
+
+
+class Enforcer:
+    """`check` is plugged into the seam of the doors."""
+
+    def __init__(
+        self, *, meta: MetaClient, clock: Clock, register: GrantStore, sessions: Sessions, safeguards: Safeguards
+    ) -> None:
+        self._meta, self._view, self._clock = meta, meta.view, clock
+        self._register, self._sessions, self._safeguards = register, sessions, safeguards
+
+    def check(self, request: Request) -> Awaitable[None] | None:
+        """Raises PermissionDenied, or returns what may raise it."""
+        switches = switches_of(self._view)
+        if not switches.scopes:
+            return None
+        guard = switches.guard(request.bucket)
+        waiting = None if request.door is Interface.S3 else self._session(request, guard, switches)
+        writes = request.effect is Effect.WRITE and request.who  # a stranger is refused whatever control says
+        if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
+            waiting = self._learn_of_new_buckets()
+        if waiting is not None:
+            return self._later(waiting, request, guard, switches)
+        self._decide(request, guard, switches)
+        return None
+
+    async def _later(self, waiting: Awaitable[None], request: Request, guard: Guard, switches: Switches) -> None:
+        await waiting
+        self._decide(request, guard, switches)
+
+    async def _learn_of_new_buckets(self) -> None:
+        """Another node may have made the bucket a moment ago, without encryption."""
+        await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    def _session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
+        """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""
+        framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
+        if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
+            return None
+        if effect not in _NEED_A_SESSION and not (effect in OF_OBJECTS and CheckId.LOGOFF in guard):
+            return None
+        subject = f"token/{request.credential}" if request.credential else request.who
+        if not subject.startswith(("token/", "operator/")):
+            return None
+        if request.headers.get(SIGN_IN_HEADER) == "yes":
+            request.notes += "signed-in "
+            return self._sessions.sign_in(subject)
+        return self._sessions.use(subject, framework)
+
+    def _decide(self, request: Request, guard: Guard, switches: Switches) -> None:
+        try:
+            if guard and _is_of_data(request):
+                _require_safe_way(request, guard)
+                self._admit(request, guard, switches)
+            if request.effect is Effect.ADMIN or request.effect is Effect.POLICY or request.message is not None:
+                self._safeguards.check(request, switches)
+        except PermissionDenied as error:
+            if not request.canary:
+                _REFUSED.add(1, check=error.code.removeprefix(REFUSAL))
+            raise
+
+    def _admit(self, request: Request, guard: Guard, switches: Switches) -> None:
+        if CheckId.UNIQUE_USER in guard:
+            holder = self._register.require_person(request, guard[CheckId.UNIQUE_USER])
+            request.notes += f"person={holder.person}"
+            if CheckId.PURPOSE in guard and request.effect in OF_OBJECTS and request.bucket:
+                grant = self._grant(request, holder)
+                request.purpose = grant.purpose.value
+                request.notes += f" {'break-glass' if grant.purpose is Purpose.EMERGENCY else 'grant'}={grant.id}"
+        if request.effect is Effect.WRITE:
+            require_encrypted(self._view.bucket(request.bucket), guard)
+            _require_digest(request, guard)
+        elif request.whole is not None and request.action in _COPIES:
+            self._safeguards.require_inside(request.bucket, request.whole.bucket, switches)
+
+    def _grant(self, request: Request, holder: Holder) -> Grant:
+        purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""
+        key = "" if request.action == _BEYOND_ITS_KEY else request.key
+        return self._register.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
+
+
+def _is_of_data(request: Request) -> bool:
+    """Returns whether it comes from a client of buckets, or from an operator who touches objects."""
+    if request.door is Interface.S3 or request.effect in OF_OBJECTS:
+        return True
+    return request.door is Interface.REST and bool(request.bucket) and "/" not in request.action
+
+
+def _require_safe_way(request: Request, guard: Guard) -> None:
+    if not request.who:
+        hint = "sign the request with a key of your own"
+        raise refusal(CheckId.ANONYMOUS, None, "requests without credentials are refused", hint=hint)
+    if request.tls_version not in TLS_VERSIONS and not request.proxied and request.door is not Interface.RUNBOOK:
+        if request.door is Interface.POSTGRES:
+            hint = "set sslmode=verify-full; the node needs [tls] postgres_certificate"
+            raise refusal(CheckId.TLS, guard[CheckId.TLS], "a connection without TLS is refused", hint=hint)
+        hint = "use https://; a node serves it once [tls] in its settings names a certificate"
+        raise refusal(CheckId.TLS, guard[CheckId.TLS], "plain HTTP is refused", hint=hint)
+    if request.presigned and CheckId.EGRESS in guard:
+        what = "presigned links and forms are refused, because anybody may hold one"
+        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="sign the request with a key of your own")
+    looks = request.door is Interface.RUNBOOK and request.effect in _LOOKS and request.action != _PRESENCE
+    if looks and request.bucket and CheckId.EGRESS in guard:
+        what = "a runbook neither lists nor reads these objects, because every operator sees its record"
+        raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="make that call yourself")
+
+
+def _require_digest(request: Request, guard: Guard) -> None:
+    if CheckId.VALIDATION not in guard or request.action not in _UPLOADS:
+        return
+    payload = request.headers.get("x-amz-content-sha256", "UNSIGNED") if request.door is Interface.S3 else "UNSIGNED"
+    verified = _S3_DIGESTS if request.door is Interface.S3 else _REST_DIGESTS
+    if "UNSIGNED" in payload and not any(request.headers.get(name, "").strip() for name in verified):
+        hint = "send Content-MD5 or x-amz-checksum-*, or sign the payload; to the REST API, send Content-Digest"
+        raise refusal(CheckId.VALIDATION, guard[CheckId.VALIDATION], "an upload needs a checksum", hint=hint)

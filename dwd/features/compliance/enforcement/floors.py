@@ -1,0 +1,78 @@
+"""What frameworks demand of other settings. Enabling one raises them, and no change may then go below."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from operator import eq, ge, le
+from typing import Any
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.compliance import CheckId, Framework, Scope
+from dwd.base.settings.declaration import AnySetting, Stored
+from dwd.base.settings.proposal import Proposal
+from dwd.base.units import DAY_SECONDS
+from dwd.features.audit.retention.settings import HOT_PERIOD
+from dwd.features.compliance.enforcement.core.catalogue import checks_of
+from dwd.features.compliance.enforcement.core.switches import Switches, is_switch, refusal
+from dwd.features.intrusion.core.detectors import Detector
+from dwd.features.intrusion.core.settings import ANSWERS, LIMITS, LOCKOUT_TIME, MONITOR
+from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
+from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_ENCRYPTION
+
+_GUESSING = Detector.BRUTE_FORCE
+
+
+@dataclass(frozen=True, slots=True)
+class Floor:
+    """`suffices` compares a value with `bound`."""
+
+    check: CheckId
+    setting: AnySetting
+    suffices: Callable[[Any, Any], bool]
+    bound: object
+    only: Framework | None = None
+    for_new_buckets: bool = False
+    """It concerns only a framework that is enabled for the whole cluster."""
+
+    @property
+    def demand(self) -> str:
+        side = {ge: "at least ", le: "at most "}.get(self.suffices, "")
+        return f"{self.setting.name} must be {side}{self.setting.kind.show(self.bound)}"
+
+    def holds(self, stored: Stored) -> bool:
+        return self.suffices(self.setting.of(stored), self.bound)
+
+
+FLOORS = (
+    Floor(CheckId.AUDIT_RETENTION, HOT_PERIOD, ge, 90 * DAY_SECONDS, only=Framework.PCI),
+    Floor(CheckId.AVAILABILITY, HOLD_RISKY_WORK, eq, bound=True),
+    Floor(CheckId.EGRESS, CLASSIC_BUCKETS, eq, bound=False, for_new_buckets=True),
+    Floor(CheckId.ENCRYPTION, DEFAULT_ENCRYPTION, eq, bound=True, for_new_buckets=True),
+    Floor(CheckId.LOCKOUT, MONITOR, eq, bound=True),
+    Floor(CheckId.LOCKOUT, ANSWERS[_GUESSING], eq, ANSWERS[_GUESSING].default),
+    Floor(CheckId.LOCKOUT, LIMITS[_GUESSING], le, 10),
+    Floor(CheckId.LOCKOUT, LOCKOUT_TIME, ge, 30 * 60),
+)
+
+
+def unmet(scope: Scope, stored: Stored) -> Iterator[Floor]:
+    for floor in FLOORS:
+        asked = floor.check in checks_of(scope.framework) and floor.only in {None, scope.framework}
+        if asked and not (floor.for_new_buckets and scope.bucket) and not floor.holds(stored):
+            yield floor
+
+
+def require_compliant(proposal: Proposal) -> None:
+    """Raises InvalidArgument for a switch, and PermissionDenied where the change goes below a floor."""
+    if any(map(is_switch, proposal.edits)):
+        raise InvalidArgument(
+            "settings.switch",
+            "a framework of compliance is not switched as a setting",
+            hint="use `dwctl compliance enable` or `dwctl compliance disable`",
+        )
+    for scope in Switches(proposal.after.by_key).scopes:
+        for floor in unmet(scope, proposal.after):
+            if floor.holds(proposal.before):
+                hint = "leave it so; `dwctl compliance status` shows where the framework is enabled"
+                raise refusal(floor.check, scope.framework, floor.demand, hint=hint)

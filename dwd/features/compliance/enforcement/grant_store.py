@@ -1,0 +1,224 @@
+"""Stores the owners of keys, their grants, and the uses of emergency access."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import partial
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.ids import hex_id
+from dwd.base.remarks import kept_remark
+from dwd.base.units import format_duration
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.base.validation.rules import form, length
+from dwd.features.compliance.enforcement.core.grants import (
+    EMERGENCY_SECONDS_MAX,
+    Grant,
+    GrantRole,
+    Holder,
+    Need,
+    Purpose,
+    Review,
+    choose,
+)
+from dwd.features.compliance.enforcement.core.switches import refusal
+from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
+from dwd.meta.events import record
+from dwd.meta.records import CALL_SECONDS
+from dwd.net.keys.keyring import Keyring
+from dwd.net.middleware.request import Request
+from dwd.objects.core.names import KEY
+
+GRANTS_PER_PERSON_MAX = 50
+"""The limit for one bucket. Each request of that person scans these grants."""
+REVIEWED_KEPT = 300
+"""Older uses of emergency access remain only in the audit log."""
+REASON_CHARACTERS_MIN = 10
+PERSON = declare(
+    TextField(
+        name="compliance.person",
+        about="The name of a person who holds keys and grants. An operator is the person of the same name.",
+        rules=(
+            length(1, NAME_CHARACTERS_MAX + 1),
+            form("a-z, 0-9, dot, dash, underscore and @, the first a letter or digit", r"[a-z0-9][a-z0-9._@-]*"),
+        ),
+        refusal=Refusal(code="compliance.bad_person"),
+    )
+)
+
+
+class GrantStore:
+    """Answers access checks from memory. Changes raise the errors of a proposal to the control group."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
+        self._meta, self._clock = meta, clock
+        self.holders = VerifiedRecords("compliance.holder", Holder, meta=meta, clock=clock, ring=ring)
+        self.grants = VerifiedRecords("compliance.grant", Grant, meta=meta, clock=clock, ring=ring)
+        self.emergencies = VerifiedRecords("compliance.emergency", Grant, meta=meta, clock=clock, ring=ring)
+        self.canary_holders: dict[str, Holder] = {}
+        self.canary_grant: Grant | None = None
+        """The grant of a running self-test. Like its key holders, it exists only on this node."""
+
+    def person(self, who: str, credential: str) -> Holder | None:
+        """Returns the person behind a request: an operator's certificate names one, and a key must be assigned."""
+        if who.startswith("operator/"):
+            return Holder(person=who.removeprefix("operator/"))
+        return self.holders.known(credential).get(credential) or self.canary_holders.get(credential)
+
+    def require_person(self, request: Request, framework: Framework) -> Holder:
+        """Raises PermissionDenied for a shared key."""
+        if holder := self.person(request.who, request.credential):
+            return holder
+        what = f"{request.credential} is assigned to no person, so it counts as shared"
+        hint = f"give each person a key, and run `dwctl compliance key assign {request.credential} PERSON`"
+        raise refusal(CheckId.UNIQUE_USER, framework, what, hint=hint)
+
+    def grant_for(self, need: Need) -> Grant:
+        """Raises PermissionDenied."""
+        grants, canary = self._in_force(self.grants, need), self.canary_grant
+        if canary is not None and (canary.bucket, canary.person) == (need.bucket, need.person):
+            grants.append(canary)
+        return choose(need, grants, lambda: self._in_force(self.emergencies, need))
+
+    async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
+        """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""
+        PERSON.check(person)
+        _require_ordinary(purpose)
+        if not await self._exists(credential):
+            hint = "`dwctl user list` and `dwctl token list` show them"
+            raise NotFound("key.not_found", f"there is no access key or token {credential[:64]!r}", hint=hint)
+
+        def assigned(old: Holder | None) -> Holder:
+            if old is not None and old.person != person:
+                message = f"{credential} belongs to {old.person}, and a key that two people know is shared"
+                raise Conflict("compliance.key_taken", message, hint=f"make a new key for {person}")
+            return Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
+
+        return await self.holders.update(credential, assigned)
+
+    async def grant(self, spec: Grant, seconds: int) -> Grant:
+        """Adds a grant for `seconds`, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
+        _require_ordinary(spec.purpose)
+        made = await self._made(spec, seconds)
+        held = [one async for _, one in self.grants.each(f"{made.bucket}/{made.person}/")]
+        same = (made.role, made.purpose, made.prefix)
+        if old := next((one for one in held if (one.role, one.purpose, one.prefix) == same), None):
+            made = replace(made, id=old.id)
+        elif len(held) >= GRANTS_PER_PERSON_MAX:
+            message = f"a person has at most {GRANTS_PER_PERSON_MAX} grants in a bucket"
+            raise Busy("compliance.grants", message, hint="revoke some, or use a shorter prefix")
+        await self.grants.put(made.name, made)
+        return made
+
+    async def revoke(self, grant_id: str) -> Grant:
+        """Raises NotFound."""
+        found = await _find(self.grants, grant_id, "grant")
+        await self.grants.remove(found.name)
+        return found
+
+    async def break_glass(self, spec: Grant, seconds: int) -> Grant:
+        """Gives emergency access. Raises PermissionDenied without a reason or for too long; and as `grant` does."""
+        refused = partial(refusal, CheckId.BREAK_GLASS, Framework.HIPAA)
+        if not 0 < seconds <= EMERGENCY_SECONDS_MAX:
+            raise refused("emergency access lasts 4 hours at most", hint="ask for less, and again if need be")
+        if len(spec.reason.strip()) < REASON_CHARACTERS_MIN:
+            what = f"emergency access needs a reason of at least {REASON_CHARACTERS_MIN} characters"
+            raise refused(what, hint="say in a sentence what the reviewer must know")
+        if spec.role is GrantRole.CUSTODIAN:
+            raise refused("emergency access deletes nothing", hint="ask for the role reader or editor")
+        made = await self._made(replace(spec, purpose=Purpose.EMERGENCY), seconds)
+        text = f"{made.person} got emergency access to {made.bucket} for {format_duration(seconds)}: {made.reason}"
+        about = (subjects.bucket(made.bucket),)
+        event = RecordEvent(
+            kind="compliance.break_glass", text=text, about=about, severity=Severity.WARNING, by=made.by
+        )
+        await record(self._meta, event, deadline=self._deadline())
+        await self.emergencies.put(made.name, made)
+        return made
+
+    async def close(self, emergency_id: str) -> Grant:
+        """Ends emergency access before its time. Raises NotFound."""
+        found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
+        return await self.emergencies.update(found.name, lambda kept: _ended(kept or found, now))
+
+    async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
+        """Records another person's review, and ends the access. Raises NotFound, PermissionDenied, Conflict."""
+        note = kept_remark(note, "compliance.bad_text", "a note")
+        found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
+        if by in {found.person, found.by}:
+            what, hint = "nobody reviews their own emergency access", "ask another admin or an auditor"
+            raise refusal(CheckId.BREAK_GLASS, Framework.HIPAA, what, hint=hint)
+
+        def reviewed(kept: Grant | None) -> Grant:
+            grant = kept or found
+            if grant.review is not None:
+                message = f"{grant.review.by} has reviewed {grant.id} already"
+                raise Conflict("compliance.reviewed", message, hint="see `dwctl compliance break-glass list`")
+            return replace(_ended(grant, now), review=Review(justified=justified, note=note, by=by, at_ms=now))
+
+        return await self.emergencies.update(found.name, reviewed)
+
+    async def sweep(self) -> None:
+        """Removes the records of deleted keys and buckets, expired grants, and the oldest reviews."""
+        view, now = self._meta.view, self._clock.unix_ms()
+        async for name, _ in self.holders.each():
+            if view.access_key(name).key is None and view.api_token(name) is None:
+                await self.holders.remove(name)
+        async for name, one in self.grants.each():
+            row = view.bucket(one.bucket)
+            if one.is_over(now) or row is None or row.created != one.bucket_created:
+                await self.grants.remove_unchanged(name, one)
+        reviewed = sorted([(one.from_ms, name) async for name, one in self.emergencies.each() if one.review])
+        for _, name in reviewed[:-REVIEWED_KEPT]:
+            await self.emergencies.remove(name)
+
+    def _in_force(self, records: VerifiedRecords[Grant], need: Need) -> list[Grant]:
+        row, now = self._meta.view.bucket(need.bucket), self._clock.unix_ms()
+        held = records.known(f"{need.bucket}/{need.person}/").values()
+        return [one for one in held if row is not None and one.bucket_created == row.created and not one.is_over(now)]
+
+    async def _made(self, spec: Grant, seconds: int) -> Grant:
+        PERSON.check(spec.person)
+        KEY.check(spec.prefix)
+        spec = replace(spec, reason=kept_remark(spec.reason, "compliance.bad_text"))
+        row = (await self._meta.read(GetBucket(name=spec.bucket), deadline=self._deadline())).bucket
+        if row is None:
+            message = f"there is no bucket {spec.bucket[:64]!r}"
+            raise NotFound("objects.no_such_bucket", message, hint="`dwctl bucket list` shows them")
+        now = self._clock.unix_ms()
+        until = now + seconds * 1_000 if seconds else 0
+        return replace(
+            spec, id=hex_id(self._meta.random_id())[-10:], bucket_created=row.created, from_ms=now, until_ms=until
+        )
+
+    async def _exists(self, credential: str) -> bool:
+        if (await self._meta.read(GetAccessKey(access_key=credential), deadline=self._deadline())).key:
+            return True
+        return (await self._meta.read(GetApiToken(token=credential), deadline=self._deadline())).token is not None
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+async def _find(records: VerifiedRecords[Grant], wanted: str, noun: str) -> Grant:
+    for found in [one async for _, one in records.each() if one.id == wanted]:
+        return found
+    hint = f"`dwctl compliance {noun} list` shows the ids"
+    raise NotFound("compliance.no_such_grant", f"there is no {noun} {wanted[:32]!r}", hint=hint)
+
+
+def _ended(emergency: Grant, now_ms: int) -> Grant:
+    return replace(emergency, until_ms=min(emergency.until_ms, now_ms))
+
+
+def _require_ordinary(purpose: Purpose | None) -> None:
+    if purpose is Purpose.EMERGENCY:
+        hint = "use `dwctl compliance break-glass open`"
+        raise InvalidArgument("compliance.bad_purpose", "an emergency is no standing purpose", hint=hint)

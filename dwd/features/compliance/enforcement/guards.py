@@ -1,0 +1,29 @@
+"""Tells from memory which frameworks are enabled, in the daemon and in gateway workers."""
+
+from __future__ import annotations
+
+from dwd.features.compliance.enforcement.core.switches import Switches
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.view import ControlView
+from dwd.net.middleware.request import Request
+from dwd.objects.s3protocol.signing import version_2_refusal
+
+_last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
+
+
+def switches_of(view: ControlView) -> Switches:
+    """Returns the same object until the topology changes. A node without a copy of control has nothing enabled."""
+    topology = view.topology_or_none()
+    if topology is not _last[0][0]:
+        _last[0] = topology, Switches({row.name: row.value for row in topology.settings} if topology else {})
+    return _last[0][1]
+
+
+def is_under_a_framework(view: ControlView, bucket: str) -> bool:
+    return bool(switches_of(view).guard(bucket))
+
+
+def refuse_signature_v2(view: ControlView, request: Request) -> None:
+    """Raises InvalidArgument for Signature Version 2 under any framework, also at the source of a copy."""
+    if request.signature_v2 and is_under_a_framework(view, request.bucket):
+        raise version_2_refusal()

@@ -1,0 +1,212 @@
+"""Refuses the changes that would take a protection away, or lead data out of a guarded bucket."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from typing import Any
+
+from dwd.base.errors import PermissionDenied
+from dwd.base.formats.compliance import CheckId
+from dwd.features.backup.catalogue.entries import policies
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.schedules import schedules
+from dwd.features.compliance.enforcement.core.grants import Need
+from dwd.features.compliance.enforcement.core.switches import Guard, Switches, place_of, refusal
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.drills.watch import SCHEDULES
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.rows import BucketRow, Encryption
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Audit, Effect, Interface, Request
+from dwd.objects.access.public import ALL_BLOCKED
+from dwd.objects.access.stored_format import stored_block
+
+OUTLETS = {"logging": "PutBucketLogging", "notification": "PutBucketNotificationConfiguration"}
+"""The documents by which a bucket tells others the names of its objects, each with the operation that sets it."""
+
+_DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
+_DISPOSAL_DELETES = 1
+"""The steps of a disposal after this one touch no object."""
+_Rule = Callable[[Request, Switches], None]
+
+
+class Safeguards:
+    """Everything is decided from this node's copy of control. Checks raise PermissionDenied."""
+
+    def __init__(self, dr: DrContext, register: GrantStore) -> None:
+        self._view, self._register = dr.meta.view, register
+        self._policies, self._schedules = policies(dr), schedules(dr)
+        self._rules: Mapping[str, _Rule] = {
+            "Admin/CreateBucket": _keep_encryption,
+            "Backups/RemoveBackupPolicy": self._keep_backups,
+            "Browsing/ShareObject": _share_nothing,
+            "Conflicts/ResolveConflict": _merge_nowhere_else,
+            "Conflicts/SetConflictStrategy": _merge_nowhere_else,
+            "DeleteBucketEncryption": _keep_encryption,
+            "DeletePublicAccessBlock": self._keep_private,
+            "Drills/ScheduleDrill": self._keep_drills,
+            "Jobs/PlanJob": self._job,  # a plan counts the keys under any prefix, and so could spell them out
+            "Jobs/StartJob": self._job,
+            "Keys/SetBucketAtRest": _keep_encryption,
+            "PutPublicAccessBlock": self._keep_private,
+            **dict.fromkeys(OUTLETS.values(), self._tell_nobody),
+        }
+
+    def check(self, request: Request, switches: Switches) -> None:
+        if rule := self._rules.get(request.action):
+            rule(request, switches)
+
+    def require_inside(self, source: str, target: str, switches: Switches) -> None:
+        """Objects go only to a bucket that is under every framework which keeps them in."""
+        for scope in switches.asking(CheckId.EGRESS):
+            if scope.bucket in {"", source} and scope.framework not in switches.frameworks(target):
+                hint = f"enable it there first: `dwctl compliance enable {scope.framework} --bucket {target[:64]}`"
+                raise refusal(CheckId.EGRESS, scope.framework, f"{source} is guarded, and the target is not", hint=hint)
+
+    def policies_of(self, bucket: str) -> Iterator[tuple[str, str]]:
+        """Yields name and repository of each policy that backs the whole bucket up; without one, the cluster."""
+        for kept in self._policies.known(self._view):
+            if kept.value.scope.bucket in {"", bucket} and not kept.value.scope.prefix:
+                yield kept.name, kept.value.repo
+
+    def drills(self) -> list[str]:
+        """Returns the scenarios that are drilled on a schedule."""
+        return [kept.name.removeprefix(SCHEDULES) for kept in self._schedules.known(self._view, SCHEDULES)]
+
+    def missing_grant(self, job: JobRow) -> str:
+        """Returns what a job has to wait for because its starter's grant has ended, or nothing."""
+        kind, _, name = job.asked_by.partition("/")
+        if kind not in {"operator", "token"} or (job.kind == "class.dispose" and job.step > _DISPOSAL_DELETES):
+            return ""
+        starter = Request(door=Interface.GRPC, who=job.asked_by, credential=name)
+        try:
+            for access in _accesses(job.kind, {one.name: one.value for one in job.arguments}):
+                self._require_grant(starter, *access, switches_of(self._view))
+        except PermissionDenied as error:
+            return f"{job.asked_by} started it, and needs a grant for it to go on: {error.message}"
+        return ""
+
+    def _job(self, request: Request, switches: Switches) -> None:
+        message: Any = request.message
+        said = dict(message.arguments)
+        source = target = ""
+        accesses = _accesses(message.kind, said)
+        if message.kind == "bucket.copy":
+            self._require_grant(request, *next(accesses), switches)
+            source, target = (said.get(end, "").partition("/")[0] for end in ("from", "to"))
+        elif message.kind == "backup.restore":
+            source = said.get("bucket", "")
+            target = said.get("to_bucket") or source
+        elif message.kind == "bucket.mirror" and said.get("outward", "no") != "no":
+            if framework := switches.guard(said.get("here", "")).get(CheckId.EGRESS):
+                what = "a mirror would take objects to a server that this cluster cannot guard"
+                raise refusal(CheckId.EGRESS, framework, what, hint="back the bucket up instead: backups are encrypted")
+        elif message.kind in {"bucket.mirror", "bucket.import"}:
+            target = said.get("here", "")
+        if source:
+            self.require_inside(source, target, switches)
+        require_encrypted(self._view.bucket(target[:64]), switches.guard(target))
+        for access in accesses:
+            self._require_grant(request, *access, switches)
+
+    def _require_grant(self, request: Request, effect: Effect, bucket: str, prefix: str, switches: Switches) -> None:
+        if bucket and CheckId.PURPOSE in (guard := switches.guard(bucket)):
+            holder = self._register.require_person(request, guard[CheckId.UNIQUE_USER])
+            need = Need(holder.person, bucket[:64], effect, prefix, holder.purpose or "")
+            request.purpose = self._register.grant_for(need).purpose.value
+
+    def _keep_private(self, request: Request, switches: Switches) -> None:
+        """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""
+        framework = switches.guard(request.bucket).get(CheckId.EGRESS)
+        if framework and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
+            what, hint = "public access stays blocked", "name each user in the bucket's policy instead"
+            raise refusal(CheckId.EGRESS, framework, what, hint=hint)
+
+    def _tell_nobody(self, request: Request, switches: Switches) -> None:
+        """The same operation removes such a document, so it is allowed while there is one."""
+        framework, documents = switches.guard(request.bucket).get(CheckId.EGRESS), self._view.documents(request.bucket)
+        if framework and not any(documents.get(kind) for kind, action in OUTLETS.items() if action == request.action):
+            what = "logs and notifications would take the names of objects elsewhere"
+            raise refusal(CheckId.EGRESS, framework, what, hint="read the audit trail instead: `dwctl audit query`")
+
+    def _keep_backups(self, request: Request, switches: Switches) -> None:
+        message: Any = request.message
+        for scope in switches.asking(CheckId.BACKUPS):
+            if _is_last(request, message.name, [name for name, _ in self.policies_of(scope.bucket)]):
+                what = f"{message.name} is the last policy that backs {place_of(scope)} up"
+                raise refusal(CheckId.BACKUPS, scope.framework, what, hint="set another policy first")
+
+    def _keep_drills(self, request: Request, switches: Switches) -> None:
+        message: Any = request.message
+        framework = switches.anywhere.get(CheckId.DRILLS)
+        if framework and not message.cron and _is_last(request, message.scenario, self.drills()):
+            what = f"{message.scenario} is the last drill that has a schedule"
+            raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
+
+
+def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
+    """Makes the start of a job durable in the trail before it reads, writes or deletes in a strict bucket.
+
+    That is the only record of those accesses. Raises Unavailable audit.unavailable.
+    """
+    if request.action != "Jobs/StartJob" or middleware.witness is None:
+        return None
+    message: Any = request.message
+    buckets = {bucket for _, bucket, _ in _accesses(message.kind, message.arguments)}
+    if message.kind == "bucket.mirror":
+        buckets.add(message.arguments.get("here", ""))
+    parts = [request.part(Effect.LIST, bucket[:64], "") for bucket in buckets if bucket]
+    is_strict = any(demand(part) is Audit.STRICT for part in parts for demand in middleware.demands)
+    return middleware.witness.begin(request) if is_strict else None
+
+
+def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
+    """Raises PermissionDenied for a guarded bucket that does not encrypt."""
+    if row is not None and row.at_rest.encryption is Encryption.OFF and CheckId.ENCRYPTION in guard:
+        what = f"{row.name} does not encrypt, so nothing is written to it"
+        raise refusal(CheckId.ENCRYPTION, guard[CheckId.ENCRYPTION], what, hint=how_to_encrypt(row.name))
+
+
+def how_to_encrypt(bucket: str) -> str:
+    return f"run `dwctl bucket set {bucket} --encryption on`"
+
+
+def _accesses(kind: str, said: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
+    """Yields what a job does for its starter, with the bucket and the prefix. A restore needs no grant."""
+    if kind == "bucket.copy":
+        for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
+            bucket, _, prefix = said.get(end, "").partition("/")
+            yield effect, bucket, prefix
+    elif kind == "bucket.import" or (kind == "bucket.mirror" and said.get("outward", "no") == "no"):
+        yield Effect.WRITE, said.get("here", ""), said.get("prefix", "")
+        if said.get("delete", "no") != "no":
+            yield Effect.DELETE, said.get("here", ""), said.get("prefix", "")
+    elif kind in _DELETING:
+        yield Effect.DELETE, said.get("bucket", ""), said.get("prefix", "")
+
+
+def _is_last(request: Request, name: str, names: list[str]) -> bool:
+    """A canary is judged as if there were no others. Else a cluster that has two could never test this."""
+    return name in names and (len(names) == 1 or request.canary)
+
+
+def _keep_encryption(request: Request, switches: Switches) -> None:
+    """Going back to the cluster's default is refused too, for that may be not to encrypt."""
+    framework = switches.guard(request.bucket).get(CheckId.ENCRYPTION)
+    if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:
+        raise refusal(CheckId.ENCRYPTION, framework, "encryption stays on", hint="leave it on, or name another key")
+
+
+def _merge_nowhere_else(request: Request, switches: Switches) -> None:
+    message: Any = request.message
+    framework = switches.guard(request.bucket).get(CheckId.EGRESS)
+    if framework and (message.hook or getattr(message, "keep", "") == "merged"):
+        what, hint = "a webhook would get the objects that it merges", "keep one side, or both"
+        raise refusal(CheckId.EGRESS, framework, what, hint=hint)
+
+
+def _share_nothing(request: Request, switches: Switches) -> None:
+    if framework := switches.guard(request.bucket).get(CheckId.EGRESS):
+        what, hint = "links are refused, because anybody may hold one", "give the person a key and a grant of their own"
+        raise refusal(CheckId.EGRESS, framework, what, hint=hint)

@@ -1,0 +1,216 @@
+"""Sends forbidden requests to this node's own APIs, to test that they are refused.
+
+The client's key exists only in this node's memory, for one self-test. Its user owns nothing, and it names only an
+object that does not exist. So it changes nothing and learns nothing, even if all enforcement fails.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+
+import aiohttp
+from yarl import URL
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.formats.compliance import REFUSAL, CheckId, NotRefused
+from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.sessions import Sessions
+from dwd.net.keys.access_keys import new_access_key
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
+from dwd.objects.authentication import Credential
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.requests import Keys, Signer
+from dwd.objects.s3client.core.requests import Request as S3Request
+from dwd.objects.values import Caller
+
+NAME = "dwd:canary"
+"""No user, person or operator can have a name with a colon."""
+PREFIX = ".dwd-canary/"
+HEADER = "x-dwd-canary"
+ATTEMPT_SECONDS = 15.0
+_OPERATOR = f"operator/{NAME}"
+
+AdminCall = Callable[[str, Mapping[str, object], bool], Awaitable[None]]
+"""Runs a method and its fields through the checks of the admin API, as the operator NAME. The method is executed only
+if the flag is True. Raises the error that refuses it.
+"""
+
+
+class Persona(Enum):
+    """The identities of the client. Each has the rights of those before it."""
+
+    STRANGER = auto()
+    """Sends unsigned requests."""
+    SHARED_KEY = auto()
+    PERSON = auto()
+    """The key is assigned to a person."""
+    GRANTED = auto()
+    """The person is custodian of the keys under PREFIX, for the purpose operations."""
+    OWNER = auto()
+    """The bucket's own rules admit it. Its writes must carry `If-Match`, so that they cannot succeed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class S3Endpoint:
+    """This node's S3 listener. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
+
+    address: str
+    region: str
+    pin: Callable[[], bytes] | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """A response. `code` is the error code, and `admitted` says whether the request passed all middleware checks."""
+
+    code: str
+    admitted: bool
+    request_id: str = ""
+
+    def require(self, expected: CheckId | str, what: str) -> str:
+        """Returns the proof that `what` was refused. Raises NotRefused, or Unavailable after an unrelated failure."""
+        if self.code == (REFUSAL + expected if isinstance(expected, CheckId) else expected):
+            return f"{what} was refused ({self.code})"
+        if self.admitted:
+            raise NotRefused("compliance.not_refused", f"{what} was not refused", hint="report this as a bug of dwd")
+        hint = "mend that, then run `dwctl compliance test`"
+        raise Unavailable("compliance.came_between", f"the canary met {self.code} first", hint=hint)
+
+
+def self_test_key() -> str:
+    return PREFIX + secrets.token_hex(16)
+
+
+class SelfTestClient:
+    """Runs one self-test at a time. The node sets the S3 and admin endpoints once they are open."""
+
+    def __init__(self, *, middleware: Middleware, register: GrantStore, sessions: Sessions, clock: Clock) -> None:
+        self._middleware, self._register, self._sessions, self._clock = middleware, register, sessions, clock
+        self.keys: dict[str, Credential] = {}
+        self.s3_door: S3Endpoint | None = None
+        self.admin_door: AdminCall | None = None
+
+    async def s3(self, persona: Persona, bucket: str, request: S3Request, *, plain: bool = False) -> Answer:
+        """Sends one request with a key of its own. Raises as `send` does."""
+        with self.issued(persona, bucket) as keys:
+            return await self.send(None if persona is Persona.STRANGER else keys, bucket, request, plain=plain)
+
+    @contextmanager
+    def issued(self, persona: Persona, bucket: str) -> Iterator[Keys]:
+        made = new_access_key()
+        caller = Caller(user=NAME, access_key=made.id, admin=persona is Persona.OWNER)
+        self.keys[made.id] = Credential(caller=caller, secret=made.secret)
+        if persona.value >= Persona.PERSON.value:
+            self._register.canary_holders[made.id] = Holder(person=NAME)
+        try:
+            with self._granted(bucket if persona.value >= Persona.GRANTED.value else ""):
+                yield Keys(access_key=made.id, secret_key=made.secret)
+        finally:
+            del self.keys[made.id]
+            self._register.canary_holders.pop(made.id, None)
+
+    async def send(
+        self, keys: Keys | None, bucket: str, request: S3Request, *, plain: bool = False, presigned: bool = False
+    ) -> Answer:
+        """Sends a request over the network. Raises Unavailable if the listener is unreachable or fails."""
+        door, now = self.s3_door, self._clock.unix_ms() // 1_000
+        if door is None or not (plain or door.pin):
+            hint = "name a certificate under [tls] in the settings of every node"
+            raise Unavailable("compliance.no_tls", "S3 has no TLS, so every request is refused before this", hint=hint)
+        place = ServerAddress(endpoint=f"{'http' if plain else 'https'}://{door.address}", region=door.region)
+        signer, mark = Signer(bucket), secrets.token_hex(16)
+        signed = signer.sign(request, place, keys or Keys(access_key="", secret_key=""), unix_seconds=now)
+        if keys is None:
+            signed = replace(signed, headers={})
+        elif presigned:
+            url = signer.presign(request, place, keys, unix_seconds=now, lasts_seconds=60)
+            signed = replace(signed, url=url, headers={})
+        with self._watching(mark) as (seen, admitted):
+            try:
+                async with (
+                    aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=ATTEMPT_SECONDS)) as session,
+                    session.request(
+                        signed.method,
+                        URL(signed.url, encoded=True),
+                        headers={**signed.headers, HEADER: mark},
+                        data=signed.document or None,
+                        ssl=aiohttp.Fingerprint(door.pin()) if door.pin and not plain else True,
+                        allow_redirects=False,
+                    ) as response,
+                ):
+                    status = response.status
+            except (aiohttp.ClientError, OSError) as error:
+                if plain and door.pin and not seen and _is_hung_up(error):
+                    return Answer(code=REFUSAL + CheckId.TLS, admitted=False)  # the listener speaks TLS only
+                raise Unavailable("compliance.no_door", "the canary cannot reach S3 on its own node") from error
+        if status >= 500 or status == 307:
+            raise Unavailable("compliance.door_failed", f"S3 answered the canary with status {status}")
+        if not seen:
+            return Answer(code="", admitted=True)
+        return Answer(code=seen[0].code if status >= 400 else "", admitted=bool(admitted), request_id=seen[0].id)
+
+    async def call(
+        self, method: str, fields: Mapping[str, object], *, carry_out: bool = False, idle_ms: int = 0
+    ) -> Answer:
+        """Calls the admin API as an operator with the given idle time and a grant for the bucket in `fields`."""
+        if self.admin_door is None:
+            raise Unavailable("compliance.no_door", "the admin API is not open yet")
+        self._sessions.canaries[_OPERATOR] = self._clock.unix_ms() - idle_ms
+        try:
+            with self._granted(str(fields.get("bucket", ""))):
+                await self.admin_door(method, fields, carry_out)
+        except DwError as error:
+            return Answer(code=error.code, admitted=False)
+        finally:
+            del self._sessions.canaries[_OPERATOR]
+        return Answer(code="", admitted=True)
+
+    @contextmanager
+    def _granted(self, bucket: str) -> Iterator[None]:
+        self._register.canary_grant = Grant(
+            id="canary",
+            bucket=bucket,
+            person=NAME,
+            role=GrantRole.CUSTODIAN,
+            purpose=Purpose.OPERATIONS,
+            prefix=PREFIX,
+        )
+        try:
+            yield
+        finally:
+            self._register.canary_grant = None
+
+    @contextmanager
+    def _watching(self, mark: str) -> Iterator[tuple[list[Request], list[Request]]]:
+        """Yields the marked request as the first screen sees it, and as the last check does."""
+        middleware = self._middleware
+        seen: list[Request] = []
+        admitted: list[Request] = []
+
+        def first(request: Request) -> None:
+            if request.headers.get(HEADER) == mark:
+                request.canary = True
+                seen.append(request)
+
+        def last(request: Request) -> None:
+            if request in seen:
+                admitted.append(request)
+
+        # These are new lists, because other requests are walking through the old ones.
+        middleware.screens, middleware.checks = [first, *middleware.screens], [*middleware.checks, last]
+        try:
+            yield seen, admitted
+        finally:
+            middleware.screens = [one for one in middleware.screens if one is not first]
+            middleware.checks = [one for one in middleware.checks if one is not last]
+
+
+def _is_hung_up(error: Exception) -> bool:
+    return not isinstance(error, aiohttp.ClientConnectorError | TimeoutError)

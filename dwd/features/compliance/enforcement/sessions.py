@@ -1,0 +1,117 @@
+"""Automatic logoff of operators and tokens. Each node notes their use in memory, and tells control a little later.
+
+Invariants: a session never lasts longer than the limit. It may end early on another node, or after a restart, by the
+time that control is behind: a fifteenth of the limit, and one rest of the worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.formats.compliance import CheckId, Framework
+from dwd.base.units import format_period
+from dwd.features.compliance.enforcement.core.switches import refusal
+from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.settings import LOGOFF
+from dwd.meta.client import MetaClient
+from dwd.meta.records import Records
+from dwd.runtime.worker import Progress
+
+KIND = "compliance.session"
+WRITES_PER_LIMIT = 15
+ASK_SECONDS = 2.0
+SIGN_IN_HEADER = "x-dwd-sign-in"
+_AGAIN = f"sign in again: `dwctl compliance sign-in`, or over HTTP one request with the header `{SIGN_IN_HEADER}: yes`"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Use:
+    at_ms: int
+
+
+class Sessions:
+    """The worker "compliance.sessions". A subject is "operator/NAME" or "token/ID"; its first use signs it in."""
+
+    name = "compliance.sessions"
+    idle_seconds = 10.0
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._records = Records(KIND, Use, meta=meta, clock=clock)
+        self._unsaved: dict[str, int] = {}
+        self.canaries: dict[str, int] = {}
+        """When the subject of a running self-test was last used. Control is never told."""
+
+    @property
+    def limit_ms(self) -> int:
+        return LOGOFF.of(self._meta.view.topology()) * 1_000
+
+    def logoff_seconds(self) -> float:
+        """Returns the limit, which is infinite while no framework asks for one."""
+        return self.limit_ms / 1_000 if CheckId.LOGOFF in switches_of(self._meta.view).anywhere else math.inf
+
+    def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
+        """Counts a request as use. What it returns for a session that seems over raises PermissionDenied if it is."""
+        if self._is_in_force(subject):
+            self._begin(subject)
+            return None
+        return self._ask(subject, framework)
+
+    async def sign_in(self, subject: str) -> None:
+        """Begins a session on all nodes. Without a quorum it begins on this one, so that operators can mend that."""
+        self._begin(subject)
+        with suppress(DwError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                await self._save(subject)
+
+    async def work(self) -> Progress:
+        for subject in list(self._unsaved):
+            if self._clock.unix_ms() - self._saved(subject) >= self.limit_ms // WRITES_PER_LIMIT:
+                await self._save(subject)
+        return Progress.IDLE
+
+    async def sweep(self) -> None:
+        """Removes the records of tokens that are gone."""
+        async for kept in self._records.each("token/"):
+            if self._meta.view.api_token(kept.name.split("/")[1]) is None:
+                await self._records.remove(kept.name)
+
+    async def _ask(self, subject: str, framework: Framework) -> None:
+        """This node's copy may lack a sign-in that another node took a moment ago."""
+        with suppress(DwError, TimeoutError):
+            async with asyncio.timeout(ASK_SECONDS):
+                await self._records.find(f"{subject}/")
+        if self._is_in_force(subject):
+            self._begin(subject)
+        elif self._used_here(subject) or self._saved(subject):
+            what = f"the session of {subject} ended after {format_period(self.limit_ms // 1_000)} without use"
+            raise refusal(CheckId.LOGOFF, framework, what, hint=_AGAIN)
+        else:
+            await self.sign_in(subject)
+
+    async def _save(self, subject: str) -> None:
+        if used := self._unsaved.get(subject):
+            await self._records.update(f"{subject}/", lambda old: Use(at_ms=max(used, old.at_ms if old else 0)))
+            await self._records.find(f"{subject}/")
+            if self._unsaved.get(subject) == used:
+                del self._unsaved[subject]
+
+    def _begin(self, subject: str) -> None:
+        if subject not in self.canaries:
+            self._unsaved[subject] = self._clock.unix_ms()
+
+    def _is_in_force(self, subject: str) -> bool:
+        ended_ms = self._clock.unix_ms() - self.limit_ms
+        return self._used_here(subject) > ended_ms or self._saved(subject) > ended_ms
+
+    def _used_here(self, subject: str) -> int:
+        return self._unsaved.get(subject) or self.canaries.get(subject, 0)
+
+    def _saved(self, subject: str) -> int:
+        return max((kept.value.at_ms for kept in self._records.known(self._meta.view, f"{subject}/")), default=0)

@@ -1,0 +1,153 @@
+"""Compares the settings in this node's database with a sealed baseline and the history that follows it.
+
+Every node does so, because a hand may have changed one replica only. A node that finds something says so in a record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field, replace
+
+from dwd.base.clock import Clock
+from dwd.base.formats.classification import RECORDS_VERSION
+from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
+from dwd.base.settings.keys import split_key
+from dwd.base.settings.proposal import Texts
+from dwd.base.units import first_few
+from dwd.features.compliance.enforcement.check_store import SHEETS
+from dwd.features.compliance.enforcement.core.baseline import Baseline, advanced, differing, taken
+from dwd.features.compliance.enforcement.core.switches import is_switch
+from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.rows import BucketState, SettingRow
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.net.keys.keyring import Keyring
+from dwd.runtime.worker import Progress
+
+KIND = "compliance.baseline"
+BROKEN = "the sealed baseline of the settings, or their history, was removed or changed by hand"
+MENDED = "a scan found the settings damaged or changed by hand in the database"
+MENDED_SECONDS = 15 * 60
+"""How long a finding of the scan is told. The other replicas mend the rows in seconds, and nobody would learn of it."""
+_ONE = "settings"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Drift:
+    what: str
+    violations: dict[str, CheckFinding] = field(default_factory=dict)
+    """By check, what the node's own configuration violates. Release 1.1 passes over it."""
+
+
+class SettingsWatch:
+    """The worker "compliance.settings". `names` are those of the settings; control keeps other texts beside them."""
+
+    name = "compliance.settings"
+    idle_seconds = 30.0
+
+    def __init__(self, *, node: NodeId, meta: MetaClient, clock: Clock, ring: Keyring, names: Collection[str]) -> None:
+        self._node, self._meta, self._names = node, meta, names
+        self._baselines = VerifiedRecords(KIND, Baseline, meta=meta, clock=clock, ring=ring)
+        self._drifts = Records("compliance.drift", Drift, meta=meta, clock=clock)
+        self._clock = clock
+        self._mended_until_ms = 0
+        self.own_violations: Callable[[], dict[str, CheckFinding]] = dict
+
+    def found_wrong(self, group: GroupId, why: str) -> None:
+        """Takes note that a scan found other rows in this node's replica than were written."""
+        if group == CONTROL_GROUP and "table settings " in why:
+            self._mended_until_ms = self._clock.unix_ms() + MENDED_SECONDS * 1000
+
+    async def work(self) -> Progress:
+        view = self._meta.view
+        if view.topology_or_none() is None:
+            return Progress.IDLE
+        if is_sealed := view.has_records(KIND):
+            expected, _ = self.look()
+            if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.known().get(_ONE):
+                await self._baselines.put(_ONE, expected)
+        elif self._meta.version(CONTROL_GROUP) < RECORDS_VERSION:
+            return Progress.IDLE
+        # Violations are told before any framework is enabled, so that its first assessment is right.
+        own, nothing = hex_id(self._node), Drift(what="")
+        told = next((kept.value for kept in self._drifts.known(view, own)), nothing)
+        found = Drift(what=self._own_drift() if is_sealed else told.what, violations=self.own_violations())
+        if found != told:
+            await (self._drifts.remove(own) if found == nothing else self._drifts.put(own, found))
+        return Progress.IDLE
+
+    def violation_elsewhere(self, check: CheckId) -> CheckFinding | None:
+        """Returns what another member has reported of its own configuration."""
+        topology = self._meta.view.topology()
+        for kept in self._drifts.known(self._meta.view):
+            node = NodeId(parse_hex_id(kept.name))
+            if node != self._node and topology.node(node) and (found := kept.value.violations.get(check)):
+                return replace(found, why=f"{found.why} ({node_name(topology, node)})")
+        return None
+
+    async def seal(self) -> None:
+        """Takes the settings as they are for the baseline, unless there is one that holds."""
+        _ = [name async for name, _ in self._baselines.each()]
+        if self.look()[0] is None:
+            rows, history = self._meta.view.stored_settings()
+            await self._baselines.put(_ONE, taken(filter(self._is_setting, rows), history.version))
+
+    async def take_over(self, scope: Scope) -> None:
+        """Does what enabling does besides the switch, for one that came from another region: it seals the first
+        baseline, and raises the settings that the framework demands. Raises Conflict if they change meanwhile.
+        """
+        view = self._meta.view
+        if not view.has_records(KIND) and not view.has_records(SHEETS):  # else a hand has removed the baseline
+            await self.seal()
+        rows, history = view.stored_settings()
+        floors = unmet(scope, Texts({row.name: row.value for row in rows}))
+        if edits := tuple(SettingEdit(key=one.setting.name, value=one.setting.kind.store(one.bound)) for one in floors):
+            reason = f"{scope.framework.label} demands it"
+            change = ChangeSettings(edits=edits, by=self.name, reason=reason, expected=history.version)
+            await self._meta.control(change, deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    def look(self) -> tuple[Baseline | None, dict[str, str]]:
+        """Returns what the settings should be, or None where that cannot be told; and what they are."""
+        baseline = self._baselines.known().get(_ONE)
+        rows, history = self._meta.view.stored_settings()
+        stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
+        return baseline and advanced(baseline, history, self._is_orphan), stored
+
+    def drift(self) -> str:
+        """Says what was changed by hand on any node. It is empty while all is well."""
+        view = self._meta.view
+        topology = view.topology()
+        told = {NodeId(parse_hex_id(kept.name)): kept.value.what for kept in self._drifts.known(view)}
+        told[self._node] = self._own_drift()
+        found = (
+            f"on {node_name(topology, node)}, {what}" for node, what in told.items() if what and topology.node(node)
+        )
+        return min(found, default="")
+
+    def _own_drift(self) -> str:
+        expected, stored = self.look()
+        if expected is None:
+            return BROKEN
+        keys = differing(
+            {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
+        )
+        if keys:
+            return f"{first_few(keys, 3)} was changed by hand in the database"
+        return MENDED if self._clock.unix_ms() < self._mended_until_ms else ""
+
+    def _is_setting(self, row: SettingRow) -> bool:
+        return split_key(row.name)[0] in self._names
+
+    def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
+        """Returns whether a value went with its owner. A bucket that was made after the change is another one."""
+        view, (_, scope) = self._meta.view, split_key(key)
+        if scope.bucket and is_switch(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
+            return False
+        if scope.bucket:
+            row = view.bucket(scope.bucket)
+            return row is None or row.state is not BucketState.ACTIVE or row.created > (changed or row.created)
+        return scope.node is not None and view.topology().node(scope.node) is None

@@ -1,0 +1,134 @@
+"""Compliance: the controls of each framework, their reports, access reviews and incidents."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from dwd.api.console.options import ROOT
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.lists import ROWS
+from dwd.api.s3.exchange import Reply
+from dwd.base.formats.compliance import Framework
+from dwd.base.formats.signed_reports import FORMS
+from dwd.base.instants import parse_span
+from dwd.base.quantities import parse_duration
+
+_LABELS = {one.value: one.label for one in Framework}
+
+
+async def _frameworks(view: View) -> Values:
+    frameworks = (await view.look("Attestation/ListControls")).frameworks
+    counts = [
+        Counter(one.status.state if one.control.checks else "yours" for one in its.controls) for its in frameworks
+    ]
+    violated = [(its.framework, one) for its in frameworks for one in its.checks if one.status.state == "violated"]
+    return {"rows": list(zip(frameworks, counts, strict=True)), "violated": violated, "labels": _LABELS}
+
+
+async def _incidents(view: View) -> Values:
+    return {"found": (await view.look("Incidents/ListIncidents", all=True)).incidents[:ROWS]}
+
+
+async def _reviews(view: View) -> Values:
+    return {"found": (await view.look("AccessReviews/ListAccessReviews")).reviews[::-1][:ROWS]}
+
+
+async def _framework_page(_: View) -> Values:
+    return {"labels": _LABELS, "formats": sorted(FORMS, reverse=True)}
+
+
+async def _controls(view: View) -> Values:
+    found = await view.look("Attestation/ListControls", framework=view.arguments["framework"])
+    return {"frameworks": found.frameworks}
+
+
+async def _report(transfer: Transfer) -> Reply:
+    view = transfer.view
+    framework, form = view.arguments["framework"], view.arguments["format"]
+    times = parse_span(view.arguments["from"], view.arguments["to"], view.clock.unix_ms())
+    found = await view.call("Attestation/GetComplianceReport", framework=framework, formats=[form], **times)
+    return Reply(headers=attachment(f"{framework}.{form}"), body=found.files[0].content)
+
+
+async def _access(view: View) -> Values:
+    skip = view.arguments.number("skip")
+    found = await view.look("AccessReviews/ListAccess", review=view.arguments["review"], skip=skip)
+    following = skip + ROWS if found.more or len(found.entries) > ROWS else 0
+    return {"review": found.review, "entries": found.entries[:ROWS], "following": following}
+
+
+async def _open_review(view: View, form: Arguments) -> Done:
+    made = await view.call("AccessReviews/OpenAccessReview", due_seconds=parse_duration(form["due"]))
+    return Done(message=f"Review {made.id} is open.")
+
+
+async def _attest(view: View, form: Arguments) -> Done:
+    await view.call("AccessReviews/AttestAccess", holders=[form["holder"]])
+    return Done(message=f"The access of {form['holder']} is attested.")
+
+
+async def _expire(view: View, form: Arguments) -> Done:
+    (entry,) = (await view.call("AccessReviews/ExpireAccess", holders=[form["holder"]])).entries
+    return Done(message=f"The access of {entry.holder} is {entry.decision}.")
+
+
+async def _open_incident(view: View, form: Arguments) -> Done:
+    made = await view.call("Incidents/OpenIncident", title=form["title"], alerts=form["alerts"].split())
+    return Done(message=f"Incident {made.id} is open.", go_to=f"{ROOT}/compliance/incidents/{made.id}")
+
+
+async def _incident(view: View) -> Values:
+    return {"found": await view.look("Incidents/GetIncident", id=view.arguments["incident"])}
+
+
+async def _note(view: View, form: Arguments) -> Done:
+    await view.call("Incidents/UpdateIncident", id=view.arguments["incident"], note=form["note"], status=form["status"])
+    return Done(message="The note is in the time line.")
+
+
+async def _close(view: View, form: Arguments) -> Done:
+    made = await view.call("Incidents/CloseIncident", id=view.arguments["incident"], cause=form["cause"])
+    return Done(message=f"Incident {made.id} is closed.")
+
+
+_FRAMEWORK = f"{ROOT}/compliance/controls/{{framework}}"
+PAGES = (
+    Page(
+        path=f"{ROOT}/compliance",
+        title="Compliance",
+        template="compliance.html",
+        section=Section.OPERATE,
+        parts=(
+            Part(name="frameworks", load=_frameworks, seconds=30),
+            Part(name="incidents", load=_incidents, seconds=30),
+            Part(name="reviews", load=_reviews, seconds=30),
+        ),
+        actions={"open-incident": _open_incident},
+    ),
+    Page(
+        path=_FRAMEWORK,
+        title="Controls",
+        template="controls.html",
+        load=_framework_page,
+        parts=(Part(name="controls", load=_controls, seconds=30),),
+        doors=(
+            TransferRoute(method="GET", path=f"{_FRAMEWORK}/report", query=("format", "from", "to"), handle=_report),
+        ),
+    ),
+    Page(
+        path=f"{ROOT}/compliance/access",
+        title="Access review",
+        template="access_review.html",
+        query=("review", "skip"),
+        parts=(Part(name="access", load=_access, seconds=None),),
+        actions={"open-review": _open_review, "attest": _attest, "expire": _expire},
+    ),
+    Page(
+        path=f"{ROOT}/compliance/incidents/{{incident}}",
+        title="Incident {incident}",
+        template="incident.html",
+        parts=(Part(name="incident", load=_incident, seconds=None),),
+        actions={"note": _note, "close": _close},
+    ),
+)

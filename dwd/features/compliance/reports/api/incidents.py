@@ -1,0 +1,98 @@
+"""The Incidents service: messages in, messages out."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base import subjects
+from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import visible
+from dwd.base.work import collect
+from dwd.features.alerting.engine.core.events import subjects_of, summary
+from dwd.features.alerting.engine.core.values import Alert
+from dwd.features.compliance.reports.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTERS_MAX, Change, Incident
+from dwd.features.compliance.reports.incidents import Incidents
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import incidents_pb2 as pb
+from dwd.pb.admin.v1 import incidents_pb2_grpc
+from dwd.runtime.turns import in_turns
+
+Context = grpc.aio.ServicerContext[Any, Any]
+LISTED_MAX = 1_000
+_SEVERITY_OF_ALERTS = {"INFO": "low", "WARNING": "medium", "CRITICAL": "high"}
+
+
+class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._incidents = Incidents(context.meta, context.clock)
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        incidents_pb2_grpc.add_IncidentsServicer_to_server(self, server)
+
+    async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
+        title, severity, began_ms = request.title, request.severity, request.began_unix_ms
+        if alerts := await self._alerts(request.alerts):
+            told = visible(summary(alerts[0], self._context.alerts.scene().rules).replace("\n", " "))
+            title = title or told[:TITLE_CHARACTERS_MAX]
+            severity = severity or _SEVERITY_OF_ALERTS[max(one.severity for one in alerts).name]
+            began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
+        change = Change(note=request.note, severity=severity, owner=request.owner, about=_about(alerts))
+        incident = await self._incidents.open(title, change, began_ms=began_ms, by=str(peer_of(context)))
+        return _message(incident)
+
+    async def UpdateIncident(self, request: pb.UpdateIncidentRequest, context: Context) -> pb.IncidentInfo:
+        change = Change(
+            note=request.note,
+            status=request.status,
+            severity=request.severity,
+            owner=request.owner,
+            about=_about(await self._alerts(request.alerts)),
+        )
+        return await self._change(request.id, change, context)
+
+    async def CloseIncident(self, request: pb.CloseIncidentRequest, context: Context) -> pb.IncidentInfo:
+        return await self._change(request.id, Change(status=CLOSED, cause=request.cause, note=request.note), context)
+
+    async def ListIncidents(self, request: pb.ListIncidentsRequest, context: Context) -> pb.ListIncidentsReply:
+        found, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
+        return pb.ListIncidentsReply(incidents=await in_turns(collect(map(_message, found), 100)), more=more)
+
+    async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
+        incident, story = await self._incidents.show(request.id)
+        return pb.GetIncidentReply(
+            incident=_message(incident),
+            about=story.about,
+            timeline=(pb.IncidentMoment(**asdict(one)) for one in story.timeline()),
+            more_events=story.more_events,
+        )
+
+    async def _change(self, name: str, change: Change, context: Context) -> pb.IncidentInfo:
+        return _message(await self._incidents.change(name, change, by=str(peer_of(context))))
+
+    async def _alerts(self, names: Sequence[str]) -> list[Alert]:
+        if len(names) > SUBJECTS_MAX:
+            hint = "name those that matter most"
+            raise InvalidArgument("incident.subjects", f"an incident has at most {SUBJECTS_MAX} alerts", hint=hint)
+        if not names:
+            return []
+        look = await self._context.alerts.look()
+        return [await self._context.alerts.find(look, name) for name in names]
+
+
+def _message(incident: Incident) -> pb.IncidentInfo:
+    return pb.IncidentInfo(**asdict(incident))
+
+
+def _about(alerts: Sequence[Alert]) -> tuple[str, ...]:
+    """An alert that is still pending has no id, but the things that it names count."""
+    own = (subjects.alert(one.name) for one in alerts if one.name)
+    return (*own, *(thing for one in alerts for thing in subjects_of(one)))

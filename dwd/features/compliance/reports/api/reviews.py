@@ -1,0 +1,78 @@
+"""The AccessReviews service: messages in, messages out."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import MIB
+from dwd.features.compliance.reports.core.reviews import Entry, Review, Stage
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import reviews_pb2 as pb
+from dwd.pb.admin.v1 import reviews_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+PAGE_MAX = 1_000
+
+
+class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._reviews = context.reviews
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        reviews_pb2_grpc.add_AccessReviewsServicer_to_server(self, server)
+
+    async def ListAccess(self, request: pb.ListAccessRequest, context: Context) -> pb.AccessList:
+        name = request.review or next((one.id for one in await self._reviews.history() if one.stage is Stage.OPEN), "")
+        review, entries = await self._reviews.show(name) if name else (None, await self._reviews.holders.with_rights())
+        return _listed(review, entries[request.skip :])
+
+    async def ListAccessReviews(
+        self, request: pb.ListAccessReviewsRequest, context: Context
+    ) -> pb.ListAccessReviewsReply:
+        return pb.ListAccessReviewsReply(reviews=map(_message, await self._reviews.history()))
+
+    async def OpenAccessReview(self, request: pb.OpenAccessReviewRequest, context: Context) -> pb.AccessReview:
+        return _message(await self._reviews.open(request.due_seconds, by=str(peer_of(context))))
+
+    async def AttestAccess(self, request: pb.AttestAccessRequest, context: Context) -> pb.AccessList:
+        if request.all == bool(request.holders):
+            raise InvalidArgument("review.nobody", "name holders or all, and not both", hint="say user/alice, or --all")
+        by = str(peer_of(context))
+        return _listed(*await self._reviews.attest(frozenset(request.holders), note=request.note, by=by))
+
+    async def ExpireAccess(self, request: pb.ExpireAccessRequest, context: Context) -> pb.AccessList:
+        by = str(peer_of(context))
+        return _listed(*await self._reviews.expire(frozenset(request.holders), note=request.note, by=by))
+
+    async def CancelAccessReview(self, request: pb.CancelAccessReviewRequest, context: Context) -> pb.AccessReview:
+        return _message(await self._reviews.cancel(by=str(peer_of(context))))
+
+
+def _message(review: Review) -> pb.AccessReview:
+    return pb.AccessReview(**asdict(review))
+
+
+def _listed(review: Review | None, entries: Sequence[Entry]) -> pb.AccessList:
+    reply, size = pb.AccessList(review=_message(review) if review else None), 0
+    for one in entries[:PAGE_MAX]:
+        size += reply.entries.add(
+            holder=one.holder,
+            rights=one.rights,
+            decision=one.decision if review else "",
+            by=one.by,
+            decided_unix_ms=one.decided_unix_ms,
+            note=one.note,
+        ).ByteSize()
+        if size > MIB:
+            break
+    reply.more = len(reply.entries) < len(entries)
+    return reply

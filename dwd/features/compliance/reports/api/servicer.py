@@ -1,0 +1,96 @@
+"""The Attestation service: controls, reports and evidence."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing, contextmanager
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.choices import parse_choice
+from dwd.base.errors import Busy, InvalidArgument
+from dwd.base.formats.compliance import Framework, Scope
+from dwd.base.formats.signed_reports import FORMS
+from dwd.features.compliance.reports.builder import reports
+from dwd.features.compliance.reports.builder.evidence import package
+from dwd.features.compliance.reports.core.report import Origin, period_of
+from dwd.net.rpc.guard import peer_of
+from dwd.objects.core.names import BUCKET_NAME
+from dwd.pb.admin.v1 import attestation_pb2 as pb
+from dwd.pb.admin.v1 import attestation_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+PACKAGES_MAX = 2
+"""A node streams so many packages at a time."""
+
+
+class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
+    """Each node has one. It makes one report at a time."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._reporting = asyncio.Lock()
+        self._packages = 0
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        attestation_pb2_grpc.add_AttestationServicer_to_server(self, server)
+
+    async def ListControls(self, request: pb.ListControlsRequest, context: Context) -> pb.ListControlsReply:
+        reply = pb.ListControlsReply()
+        for name in [request.framework] if request.framework else Framework:
+            found = await reports.assess(self._context, _scope(name, request.bucket))
+            reply.frameworks.add(**await asyncio.to_thread(asdict, found))
+        return reply
+
+    async def GetComplianceReport(
+        self, request: pb.GetComplianceReportRequest, context: Context
+    ) -> pb.GetComplianceReportReply:
+        scope, origin = _scope(request.framework, request.bucket), self._origin(context)
+        period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
+        if not FORMS.keys() >= set(request.formats):
+            raise InvalidArgument("compliance.format", "there is no such format", hint="say json, html or pdf")
+        async with self._reporting:
+            made = await reports.report(self._context, scope, period, origin)
+            fields = await asyncio.to_thread(asdict, made)
+            reply = pb.GetComplianceReportReply(report=pb.ComplianceReport(**fields))
+            for form in dict.fromkeys(request.formats):
+                reply.files.add(format=form, content=await reports.signed_file(self._context, made, form))
+        return reply
+
+    async def ExportEvidence(
+        self, request: pb.ExportEvidenceRequest, context: Context
+    ) -> AsyncIterator[pb.EvidencePiece]:
+        frameworks = [_scope(name, "").framework for name in dict.fromkeys(request.frameworks or Framework)]
+        origin = self._origin(context)
+        period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
+        with self._packing():
+            async with aclosing(package(self._context, frameworks, period, origin, self._reporting)) as pieces:
+                async for piece in pieces:
+                    yield pb.EvidencePiece(data=piece)
+
+    @contextmanager
+    def _packing(self) -> Iterator[None]:
+        if self._packages >= PACKAGES_MAX:
+            raise Busy("evidence.busy", f"this node is making {PACKAGES_MAX} packages already", hint="try again later")
+        self._packages += 1
+        try:
+            yield
+        finally:
+            self._packages -= 1
+
+    def _origin(self, context: Context) -> Origin:
+        node, by = self._context, str(peer_of(context))
+        return Origin(cluster=node.cluster, version=node.version, by=by, made_unix_ms=node.clock.unix_ms())
+
+
+def _scope(framework: str, bucket: str) -> Scope:
+    """A bucket that is gone still has its history, so it need not exist."""
+    named = parse_choice(Framework, framework, "framework", "compliance.framework")
+    if bucket:
+        BUCKET_NAME.check(bucket)
+    return Scope(framework=named, bucket=bucket)

@@ -1,0 +1,115 @@
+"""Makes the reports of compliance, and signs their files with the key of the audit trail."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import Corrupt, DeadlineExceeded, Unavailable
+from dwd.base.formats.audit.events import Kind
+from dwd.base.formats.audit.records import Record
+from dwd.base.formats.compliance import Scope
+from dwd.base.formats.signed_reports import with_awaited_signature
+from dwd.base.reports.bodies import body_of
+from dwd.base.units import first_few, format_time
+from dwd.features.audit.recording.core.queries import Query
+from dwd.features.compliance.enforcement.check_store import CheckStore
+from dwd.features.compliance.enforcement.core.switches import place_of
+from dwd.features.compliance.reports.builder.sources import SOURCES
+from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
+from dwd.features.compliance.reports.core.controls import Evidence
+from dwd.features.compliance.reports.core.forms import sheet_of
+from dwd.features.compliance.reports.core.report import Assessment, Origin, Period, Report, Sample
+from dwd.features.compliance.reports.library import library
+
+SAMPLES = 3
+SAMPLE_CHARACTERS_MAX = 300
+SEARCH_SECONDS = 5.0
+"""The search for the samples of one kind may take so long. A rare kind could otherwise read years of the trail."""
+
+
+async def assess(context: AdminContext, scope: Scope) -> Assessment:
+    """Returns how the controls stand now."""
+    ledger = CheckStore(meta=context.meta, clock=context.clock)
+    enabled = [sheet.scope.bucket for sheet in await ledger.sheets(f"{scope.framework}/")]
+    books = await asyncio.to_thread(library)
+    return assessment_of(books, scope.framework, _scope_words(scope, enabled), await ledger.standings(scope))
+
+
+async def report(context: AdminContext, scope: Scope, period: Period, origin: Origin) -> Report:
+    """Returns how the controls fared. Samples that cannot be had are named as such."""
+    now, ledger = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
+    if not scope.bucket and (late := await _enabled_late(ledger, scope, period)):
+        now = replace(now, scope=f"{now.scope}; covered only in part: {first_few(late, 20)}")
+    history = await ledger.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
+    samples = {one.name: await _samples(context, one.name, scope, period) for one in now.evidence}
+    return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
+
+
+async def signed_file(context: AdminContext, made: Report, form: str) -> bytes:
+    """Takes one of `dwd.base.formats.signed_reports.FORMS`. Raises Unavailable while the trail's key cannot be had."""
+    reader = context.custody.history.reader
+    signer = (await reader.public_key()).hex()
+    body = await asyncio.to_thread(lambda: body_of(made, sheet_of(made, signer), form, signer))
+    return await with_awaited_signature(body, form, reader.sign)
+
+
+def _scope_words(scope: Scope, enabled: Sequence[str]) -> str:
+    label = scope.framework.label
+    if scope.bucket:
+        return f"the bucket {scope.bucket}" + ("" if {"", scope.bucket} & set(enabled) else f", where {label} is off")
+    if "" in enabled:
+        return "the whole cluster"
+    if enabled:
+        return f"only the bucket{'s' * (len(enabled) > 1)} {first_few(enabled, 20)}"
+    return f"nothing, because {label} is not enabled"
+
+
+async def _enabled_late(ledger: CheckStore, scope: Scope, period: Period) -> list[str]:
+    """Names the places that were not under the framework all the time. The states of the others would hide that."""
+    scopes = [sheet.scope for sheet in await ledger.sheets(f"{scope.framework}/")]
+    since = {one: await ledger.enabled_since(one) for one in ([scope] if scope in scopes else scopes)}
+    return [f"{place_of(one)} (from {format_time(at)})" for one, at in since.items() if at > period.from_unix_ms]
+
+
+async def _samples(context: AdminContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
+    evidence, found = library().evidence[name], list[Sample]()
+    try:
+        async with asyncio.timeout(SEARCH_SECONDS):
+            if evidence.query:
+                await _search_trail(context, _query(evidence, scope, period), found)
+            else:
+                async for member in SOURCES[name](context, period, evidence.path):
+                    found = heapq.nlargest(SAMPLES, {*found, *member.samples}, key=lambda one: (one.unix_ms, one.text))
+    except TimeoutError:
+        found.append(Sample(unix_ms=0, text="the search for more took too long"))
+    except (Unavailable, DeadlineExceeded, Corrupt) as error:
+        found.append(Sample(unix_ms=0, text=f"samples could not be read: {error.message}"))
+    return tuple(replace(one, text=one.text[:SAMPLE_CHARACTERS_MAX]) for one in found)
+
+
+def _query(evidence: Evidence, scope: Scope, period: Period) -> Query:
+    fields: dict[str, Any] = {**evidence.query, "bucket": scope.bucket if evidence.of_buckets else ""}
+    return Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms, newest_first=True, **fields)
+
+
+async def _search_trail(context: AdminContext, query: Query, found: list[Sample]) -> None:
+    cursor = 0
+    while len(found) < SAMPLES:
+        page = await context.custody.history.query(query, cursor=cursor, limit=SAMPLES - len(found))
+        found += map(_sample, page.records)
+        if not (cursor := page.cursor):
+            return
+
+
+def _sample(record: Record) -> Sample:
+    """Leaves out the keys of objects: they can name a patient, and reports are passed around."""
+    act = record.act
+    target = act.target if act.kind is Kind.SYSTEM or not act.bucket else ""
+    what = " ".join(filter(None, (act.user or act.address, act.action, act.bucket, target)))
+    code = f" ({act.code})" if act.code else ""
+    return Sample(unix_ms=act.at_ms, text=f"record {record.sequence}, {what}: {act.outcome}{code}")

@@ -1,0 +1,302 @@
+"""Lays a report out in the form that assessors of its framework know.
+
+HIPAA is a list of safeguards, PCI-DSS follows the attestation of compliance (AoC), SOC 2 a report of Type II, and
+ISO 27001 the statement of applicability (SoA). All of them end with the same appendices.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from itertools import groupby
+
+from dwd.base.formats.compliance import Framework, State, state_words
+from dwd.base.reports.sheet import Section, Sheet
+from dwd.base.units import counted, format_time, percent_down, time_left
+from dwd.features.compliance.reports.core.report import (
+    NOTICE,
+    CheckResult,
+    ControlResult,
+    Period,
+    PeriodResult,
+    Report,
+    Sample,
+)
+
+_STATES = {state: state.value for state in State}
+_FINDINGS = _STATES | {State.ENFORCED: "in place", State.VIOLATED: "not in place", State.NOT_ASSESSED: "not tested"}
+_YOURS = "not assessed, yours"
+_MEANING = (
+    "A check is enforced while its probe finds nothing wrong and the cluster's own attempt at the forbidden thing was "
+    "refused. A control is as bad as its worst check, and a period as bad as its worst moment. A state covers only "
+    "dwd's part of a control; the rest is named as yours."
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Form:
+    """`head` names the columns of the controls, and `to_complete` the lines that people fill in."""
+
+    title: str
+    head: tuple[str, ...]
+    words: dict[State, str]
+    opening: Callable[[Report], Iterable[Section]] = lambda _: ()
+    to_complete: tuple[str, ...]
+
+
+def sheet_of(report: Report, signer: str) -> Sheet:
+    found = report.assessment
+    form = _FORMS[found.framework]
+    return Sheet(
+        title=form.title,
+        verdict=_verdict(report),
+        summary=f"{NOTICE} {_MEANING}",
+        sections=(
+            _scope(report, signer),
+            _summary(report, form),
+            *form.opening(report),
+            _exceptions(report),
+            _gaps(report),
+            *(_controls(title, some, form, report) for title, some in _grouped(report)),
+            _checks(report),
+            _evidence(report),
+            _blanks(form),
+        ),
+        footer=f"{found.framework.label}, {report.period}. Input for an assessor; no attestation.",
+    )
+
+
+def _verdict(report: Report) -> str:
+    """Tells the worst of the period, in words that claim no compliance."""
+    states = Counter(one.course.state for one in report.assessment.controls if one.course and one.control.checks)
+    if states[State.VIOLATED]:
+        return f"{counted(states[State.VIOLATED], 'control')} violated"
+    if states[State.NOT_ASSESSED]:
+        seen = any(one.course and one.course.enforced_share for one in report.assessment.checks)
+        return "assessed in part" if seen else "not assessed"
+    return "no exceptions"
+
+
+def _scope(report: Report, signer: str) -> Section:
+    found, origin = report.assessment, report.origin
+    rows = (
+        ("Standard", found.standard),
+        ("Period", f"{report.period} ({_length(report.period)})"),
+        ("System", f"The storage cluster {origin.cluster}, which runs dwd {origin.version}"),
+        ("Scope now", found.scope),
+        ("Applies when", _usually_applies(report)),
+        ("Made", f"{format_time(origin.made_unix_ms)} for {origin.by}"),
+        ("Signed by", signer),
+    )
+    return Section("Scope", (16, 84), (), rows)
+
+
+def _summary(report: Report, form: _Form) -> Section:
+    controls = report.assessment.controls
+    checked = [one for one in controls if one.control.checks]
+    at_end = Counter(one.status.state for one in checked)
+    over = Counter(one.course.state for one in checked if one.course)
+    rows = [(form.words[state], str(at_end[state]), str(over[state])) for state in reversed(State)]
+    yours = str(len(controls) - len(checked))
+    rows.append((_YOURS, yours, yours))
+    return Section("Summary", (30, 35, 35), ("Controls", "At the end of the period", "Over the whole period"), rows)
+
+
+def _requirements(report: Report) -> Iterator[Section]:
+    """Yields the AoC's table of the twelve requirements. None is in place as a whole, for each has parts of yours."""
+    states = (State.ENFORCED, State.VIOLATED, State.NOT_APPLICABLE, State.NOT_ASSESSED)
+    rows = []
+    for title, some in _grouped(report):
+        counts = Counter(one.status.state for one in some)
+        rows.append((title, *(str(counts[state] or "-") for state in states)))
+    head = ("Requirement", *(_FINDINGS[state].capitalize() for state in states))
+    note = "The figures count sections at the end of the period. What is in place is in place for dwd's part only."
+    yield Section("Findings by requirement", (40, 15, 15, 15, 15), head, rows, note=note)
+
+
+def _exceptions(report: Report) -> Section:
+    found = report.assessment
+    lapses = [(lapse, one.check) for one in found.checks for lapse in one.exceptions]
+    alike: dict[tuple[bool, int, int, State, str], list[str]] = {}
+    for lapse, check in lapses:
+        key = lapse.state is not State.VIOLATED, lapse.period.from_unix_ms, lapse.period.to_unix_ms
+        alike.setdefault((*key, lapse.state, lapse.why), []).append(check)
+    rows = [
+        (state, _times(Period(from_unix_ms=start, to_unix_ms=end), report), _touched(checks, report), why)
+        for (_, start, end, state, why), checks in sorted(alike.items())
+    ]
+    omitted = sum(one.exceptions_omitted for one in found.checks)
+    note = "These are the times in which a check was violated or could not be assessed." + _omitted(omitted)
+    head = ("State", "When", "Checks and controls", "Why")
+    return Section("Exceptions", (13, 23, 29, 35), head, rows or [("none", "", "", "")], note=note)
+
+
+def _touched(checks: list[str], report: Report) -> str:
+    found = report.assessment
+    if len(checks) == len(found.checks):
+        return "all"
+    paragraphs = (one.control.paragraph for one in found.controls if set(checks) & set(one.control.checks))
+    return f"{', '.join(checks)}\n{', '.join(paragraphs)}"
+
+
+def _gaps(report: Report) -> Section:
+    rows = [(format_time(gap.from_unix_ms), format_time(gap.to_unix_ms), _length(gap)) for gap in report.gaps]
+    note = "Nothing was recorded of one or more checks in these times. They count as not assessed."
+    return Section("Gaps", (35, 35, 30), ("From", "To", "Length"), rows, note=note + _omitted(report.gaps_omitted))
+
+
+def _usually_applies(report: Report) -> str:
+    return Counter(one.control.applies for one in report.assessment.controls).most_common(1)[0][0]
+
+
+def _grouped(report: Report) -> Iterator[tuple[str, list[ControlResult]]]:
+    for title, some in groupby(report.assessment.controls, key=lambda one: one.control.group):
+        yield title, list(some)
+
+
+def _controls(title: str, some: list[ControlResult], form: _Form, report: Report) -> Section:
+    usual, rows = _usually_applies(report), []
+    for one in some:
+        control = one.control
+        kind = control.kind and f" ({control.kind})"
+        also = ", ".join(control.also) and f"{report.assessment.other_numbering}: {', '.join(control.also)}"
+        applies = f"Applies when: {control.applies}" if control.applies != usual else ""
+        text = _lines(f"{control.title}{kind}. {control.text}", applies, also)
+        rows.append((control.paragraph, text, *_finding(one, form, report.assessment.framework)))
+    wide = max(len(one.control.paragraph) for one in report.assessment.controls) > len("12.10.10")
+    return Section(title, (18, 30, 14, 38) if wide else (9, 34, 14, 43), form.head, rows)
+
+
+def _finding(one: ControlResult, form: _Form, framework: Framework) -> tuple[str, str]:
+    """Returns a control's state, and what stands behind it. A report of Type II goes by the whole period."""
+    control = one.control
+    evidence = ", ".join(control.evidence) and f"Evidence: {', '.join(control.evidence)}."
+    if not control.checks or one.course is None:
+        return _YOURS, _lines(control.offered.replace("`", ""), evidence)
+    state = one.course.state if framework is Framework.SOC2 else one.status.state
+    return form.words[state], _lines(
+        f"At the end: {state_words(one.status.state, one.status.since_unix_ms, one.status.why)}.",
+        f"Over the period: {_course(one.course)}.",
+        f"Checks: {', '.join(control.checks)}.",
+        evidence,
+        f"Yours: {control.yours}",
+    )
+
+
+def _checks(report: Report) -> Section:
+    rows = [(one.check, one.status.state, _check(one)) for one in report.assessment.checks]
+    note = (
+        "The last self-test may be later than the period. Checks are probed every 30 seconds, and a gap of less than "
+        "2 minutes (15 minutes before release 1.2) may be missing. The states come from the cluster's metadata, and "
+        "were not compared with the audit log."
+    )
+    return Section("Checks", (25, 14, 61), ("Check", "At the end", "What it does, and where"), rows, note=note)
+
+
+def _check(one: CheckResult) -> str:
+    tested = f"Last self-test, {format_time(one.tested_unix_ms)}: {one.proof}." if one.proof else "No self-test passed."
+    course = f"Over the period: {_course(one.course)}." if one.course else ""
+    return _lines(one.promise, course, tested, f"Code: {', '.join(one.modules)}", f"Tests: {', '.join(one.tests)}")
+
+
+def _evidence(report: Report) -> Section:
+    rows = [
+        (
+            one.name,
+            _lines(one.about, f"In a package: {one.path}", one.command),
+            _lines(*map(_sample, one.samples)) or "There is none.",
+        )
+        for one in report.assessment.evidence
+    ]
+    note = (
+        "Samples are the newest of the period, and not drawn at random. Acts of a canary are the cluster's self-tests. "
+        "An evidence package holds everything."
+    )
+    return Section("Evidence", (15, 35, 50), ("Name", "What it is", "Samples"), rows, note=note)
+
+
+def _sample(sample: Sample) -> str:
+    return f"{format_time(sample.unix_ms)} {sample.text}" if sample.unix_ms else f"({sample.text})"
+
+
+def _blanks(form: _Form) -> Section:
+    rows = [(line, "") for line in form.to_complete]
+    return Section("For people to complete", (55, 45), (), rows, note="Software cannot give these statements.")
+
+
+def _course(course: PeriodResult) -> str:
+    if course.state is State.NOT_APPLICABLE:
+        return course.state
+    if course.enforced_share == 1:
+        return "enforced throughout"
+    violated = f", violated {counted(course.violations, 'time')}" if course.violations else ""
+    return f"enforced for {percent_down(course.enforced_share, 2):g}% of the time{violated}"
+
+
+def _times(period: Period, report: Report) -> str:
+    end = "the end" if period.to_unix_ms == report.period.to_unix_ms else format_time(period.to_unix_ms)
+    return f"{format_time(period.from_unix_ms)}\nto {end}\n{_length(period)}"
+
+
+def _length(period: Period) -> str:
+    return time_left(period.length_ms / 1000)
+
+
+def _omitted(count: int) -> str:
+    return f" {count:,} more are left out here, and are in an evidence package." if count else ""
+
+
+def _lines(*lines: str) -> str:
+    return "\n".join(filter(None, lines))
+
+
+_FORMS = {
+    Framework.HIPAA: _Form(
+        title="HIPAA safeguards",
+        head=("Paragraph", "Safeguard", "State", "Basis"),
+        words=_STATES,
+        to_complete=(
+            "Covered entity or business associate",
+            "Decisions on addressable specifications",
+            "Security official, date and signature",
+        ),
+    ),
+    Framework.PCI: _Form(
+        title="PCI-DSS, in the form of an AoC",
+        head=("Section", "Requirement", "Finding", "Basis"),
+        words=_FINDINGS,
+        opening=_requirements,
+        to_complete=(
+            "Assessed entity and its business",
+            "Cardholder data environment and its sites",
+            "Third-party service providers",
+            "Result of the assessment",
+            "Action plan for what is not in place",
+            "Executive officer, date and signature",
+            "Assessor, date and signature",
+        ),
+    ),
+    Framework.SOC2: _Form(
+        title="SOC 2, in the form of Type II",
+        head=("Criterion", "What it asks", "Whole period", "Tests and results"),
+        words=_STATES,
+        to_complete=(
+            "Service organisation",
+            "Description of the system",
+            "Assertion of management",
+            "Opinion of the service auditor",
+        ),
+    ),
+    Framework.ISO27001: _Form(
+        title="ISO 27001, in the form of an SoA",
+        head=("Control", "What it asks", "State", "Implementation"),
+        words=_STATES,
+        to_complete=(
+            "Organisation, and the scope of its ISMS",
+            "Reasons for including controls, from the treatment of risks",
+            "Controls that are excluded, with reasons (dwd excludes none)",
+            "Approval, date and version",
+        ),
+    ),
+}

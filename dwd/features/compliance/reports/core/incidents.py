@@ -1,0 +1,124 @@
+"""Incidents as values, and the rules by which they change.
+
+Invariants: a note is never changed or removed. An incident is closed only with a cause, and then stays as it is.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.remarks import kept_remark, without_secrets
+from dwd.base.units import first_few
+
+SEVERITIES = ("low", "medium", "high", "critical")
+OPEN, CONTAINED, CLOSED = "open", "contained", "closed"
+TITLE_CHARACTERS_MAX = 120
+TEXT_CHARACTERS_MAX = 500
+NOTES_MAX = 50
+EVENTS_MAX = 100
+SUBJECTS_MAX = 32
+"""With these limits the story of an incident fits one record."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Incident:
+    id: str
+    title: str
+    severity: str
+    status: str = OPEN
+    owner: str
+    began_unix_ms: int
+    opened_unix_ms: int
+    updated_unix_ms: int
+    """It is the time of closing, once the incident is closed."""
+    cause: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimelineEntry:
+    """An entry of the timeline: a person's note, or a copy of the event with the id `event`."""
+
+    unix_ms: int
+    text: str
+    by: str = ""
+    event: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timeline:
+    """An incident's notes, and copies of its events, which expire. `about` lists their subjects, such as alerts."""
+
+    about: tuple[str, ...] = ()
+    notes: tuple[TimelineEntry, ...] = ()
+    events: tuple[TimelineEntry, ...] = ()
+    more_events: bool = False
+
+    def timeline(self) -> list[TimelineEntry]:
+        return sorted((*self.events, *self.notes), key=lambda moment: moment.unix_ms)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Change:
+    """What somebody says of an incident. Empty fields leave it as it is."""
+
+    note: str = ""
+    severity: str = ""
+    status: str = ""
+    owner: str = ""
+    cause: str = ""
+    about: tuple[str, ...] = ()
+
+
+def changed(incident: Incident, story: Timeline, change: Change, *, by: str, now_ms: int) -> tuple[Incident, Timeline]:
+    """Returns both with the change and its note. Raises InvalidArgument, Conflict."""
+    _check(incident, story, change)
+    fields = {"status": change.status, "severity": change.severity, "owner": change.owner, "cause": change.cause}
+    added = [subject for subject in dict.fromkeys(change.about) if subject not in story.about]
+    said = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
+    said += [f"about {first_few(added, 2)}"] if added else []
+    if not (text := "; ".join(filter(None, (change.note, *said)))):
+        raise InvalidArgument("incident.no_change", "that changes nothing", hint="give --note, or another option")
+    incident = replace(
+        incident,
+        status=change.status or incident.status,
+        severity=change.severity or incident.severity,
+        owner=change.owner or incident.owner,
+        cause=without_secrets(change.cause),
+        updated_unix_ms=now_ms,
+    )
+    note = TimelineEntry(unix_ms=now_ms, text=without_secrets(text), by=by)
+    return incident, replace(story, about=(*story.about, *added), notes=(*story.notes, note))
+
+
+def with_events(story: Timeline, events: Iterable[TimelineEntry]) -> Timeline:
+    """Returns the story with those events that it lacks, as far as there is room. The first ones get it."""
+    known = {moment.event: moment for moment in (*story.events, *events)}
+    kept = tuple(known.values())[:EVENTS_MAX]
+    return replace(story, events=kept, more_events=story.more_events or len(known) > EVENTS_MAX)
+
+
+def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
+    """Returns the text as it is kept. Raises InvalidArgument."""
+    return kept_remark(text, "compliance.text", what, most=most)
+
+
+def _check(incident: Incident, story: Timeline, change: Change) -> None:
+    check_line(change.note, "the note")
+    check_line(change.cause, "the cause")
+    check_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)
+    if change.severity not in {"", *SEVERITIES}:
+        raise InvalidArgument("incident.severity", "there is no such severity", hint=f"say {', '.join(SEVERITIES)}")
+    if change.status not in {"", OPEN, CONTAINED, CLOSED}:
+        raise InvalidArgument("incident.status", "there is no such status", hint=f"say {OPEN} or {CONTAINED}")
+    if incident.status == CLOSED:
+        raise Conflict("incident.closed", f"incident {incident.id} is closed", hint="open another that names it")
+    if change.status == CLOSED and not change.cause.strip():
+        hint = f"say `dwctl incident close {incident.id} --cause TEXT`"
+        raise InvalidArgument("incident.no_cause", "an incident is closed only with its cause", hint=hint)
+    if len({*story.about, *change.about}) > SUBJECTS_MAX:
+        hint = "name the alerts that matter most"
+        raise InvalidArgument("incident.subjects", f"an incident is about at most {SUBJECTS_MAX} things", hint=hint)
+    if len(story.notes) >= NOTES_MAX and change.status != CLOSED:
+        raise Conflict("incident.full", f"an incident has {NOTES_MAX} notes at most", hint="close it, and open another")

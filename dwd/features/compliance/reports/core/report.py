@@ -1,0 +1,148 @@
+"""A report of compliance as values. Its JSON and its message have the same fields."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.compliance import CheckId, Framework, State
+from dwd.base.units import DAY_MS, format_time
+from dwd.features.compliance.reports.core.controls import Control
+
+DAYS_DEFAULT = 90
+NOTICE = "This is input for an assessor. It is no attestation, certification or opinion."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Period:
+    """It includes its beginning, and not its end."""
+
+    from_unix_ms: int
+    to_unix_ms: int
+
+    @property
+    def length_ms(self) -> int:
+        return self.to_unix_ms - self.from_unix_ms
+
+    def touches(self, first_ms: int, last_ms: int) -> bool:
+        return first_ms < self.to_unix_ms and last_ms >= self.from_unix_ms
+
+    def __str__(self) -> str:
+        return f"{format_time(self.from_unix_ms)} to {format_time(self.to_unix_ms)}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Lapse:
+    """A time in which a check was violated or not assessed."""
+
+    period: Period
+    state: State
+    why: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Status:
+    """How a check or a control stands at one moment."""
+
+    state: State
+    since_unix_ms: int = 0
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeriodResult:
+    """The result of a check or a compliance control over a period. `state` is its worst state in that period."""
+
+    state: State
+    enforced_share: float = 0.0
+    violations: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CheckResult:
+    """`proof` is what its last self-test was refused. `course` and `exceptions` need a period."""
+
+    check: CheckId
+    promise: str
+    modules: tuple[str, ...]
+    tests: tuple[str, ...]
+    status: Status
+    proof: str = ""
+    tested_unix_ms: int = 0
+    course: PeriodResult | None = None
+    exceptions: tuple[Lapse, ...] = ()
+    exceptions_omitted: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControlResult:
+    control: Control
+    status: Status
+    course: PeriodResult | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sample:
+    """A remark about the samples has the time 0."""
+
+    unix_ms: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EvidenceResult:
+    """`samples` are the newest of the period. Without any, there is no such evidence."""
+
+    name: str
+    about: str
+    path: str
+    command: str
+    samples: tuple[Sample, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Assessment:
+    """All controls of a framework. `scope` says in words where the framework is enabled now."""
+
+    framework: Framework
+    standard: str
+    other_numbering: str
+    scope: str
+    controls: tuple[ControlResult, ...]
+    checks: tuple[CheckResult, ...]
+    evidence: tuple[EvidenceResult, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """Who had a report or a package made, when, and by which cluster."""
+
+    cluster: str
+    version: str
+    by: str
+    made_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """The statuses are those at the end of the period. `gaps` are the times in which nobody looked at some check."""
+
+    notice: str = NOTICE
+    origin: Origin
+    period: Period
+    gaps: tuple[Period, ...]
+    gaps_omitted: int
+    assessment: Assessment
+
+
+def period_of(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
+    """Returns the period that was asked for, cut off at the present. Zero stands for a default.
+
+    Raises InvalidArgument.
+    """
+    end = min(to_ms or now_ms, now_ms)
+    start = from_ms or max(0, end - DAYS_DEFAULT * DAY_MS)
+    if not 0 <= start < end:
+        hint = f"give a --from that is before --to and before {format_time(now_ms)}"
+        raise InvalidArgument("compliance.period", "the period is empty, or has not begun", hint=hint)
+    return Period(from_unix_ms=start, to_unix_ms=end)

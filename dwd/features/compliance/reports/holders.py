@@ -1,0 +1,169 @@
+"""Finds who has which access, and takes a holder's access away."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import NotFound
+from dwd.base.units import first_few
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.api_token_commands import RevokeApiToken
+from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.commands import ControlCommand, SetUserState
+from dwd.meta.core.control.operator_commands import RevokeOperator
+from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
+from dwd.meta.core.control.rows import OperatorRow, Role, Standing, UserRow
+from dwd.meta.records import CALL_SECONDS
+from dwd.objects.access.acl import PUBLIC, Group
+from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.stored_format import bucket_rules
+from dwd.runtime.turns import in_turns
+
+CANARY = "dwd:review-"
+"""It begins the name of the user whom a self-test lets expire. No other name has a colon."""
+RIGHTS_MAX = 40
+RIGHT_CHARACTERS_MAX = 200
+"""What is beyond these limits is summed up, so that a page of a review fits one record."""
+
+
+class Holders:
+    """It holds no state. Every method raises what reading and changing control raises.
+
+    `scope_of` tells the buckets to which an operator's name and key are confined.
+    """
+
+    def __init__(
+        self, meta: MetaClient, clock: Clock, register: GrantStore, scope_of: Callable[[str, bytes], Sequence[str]]
+    ) -> None:
+        self._meta, self._clock, self._register, self._scope_of = meta, clock, register, scope_of
+
+    async def accounts(self) -> list[Entry]:
+        """Returns the operators, users and tokens that are in force, with their roles."""
+        now_ms = self._clock.unix_ms()
+        operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
+        found = [
+            _of_operator(row, self._scope_of(row.name, row.key))
+            for row in operators
+            if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
+        ]
+        users = (row async for row in self._users() if not row.name.startswith(CANARY))
+        found += [_of_user(row) async for row in users if row.standing is Standing.ENABLED]
+        tokens = (row async for row in self._tokens() if row.standing is Standing.ENABLED)
+        return found + [_of_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
+
+    async def with_rights(self) -> list[Entry]:
+        """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
+        accounts, granted = await self.accounts(), await self._granted()
+        accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
+        owners = {key: holder.person async for key, holder in self._register.holders.each()}
+        found = []
+        for one in accounts:
+            keys = await self._keys(one.name) if one.kind == "user" else []
+            credentials = [one.name] if one.kind == "token" else keys
+            persons = [one.name] if one.kind == "operator" else [owners[key] for key in credentials if key in owners]
+            rights = [*one.rights, *granted[one.holder]]
+            for person in dict.fromkeys(persons):
+                rights += [*([] if one.kind == "operator" else [f"held by {person}"]), *granted[f"person/{person}"]]
+            found.append(replace(one, rights=_bounded([*rights, *(f"key {key}" for key in keys)])))
+        return found
+
+    async def end(self, entry: Entry) -> None:
+        """Disables a user, and revokes an operator or a token. Raises SafetyRefused for the last admin operator."""
+        commands: dict[str, ControlCommand] = {
+            "operator": RevokeOperator(name=entry.name),
+            "user": SetUserState(name=entry.name, standing=Standing.DISABLED),
+            "token": RevokeApiToken(token=entry.name),
+        }
+        with suppress(NotFound):
+            await self._meta.control(commands[entry.kind], deadline=self._deadline())
+
+    async def _granted(self) -> defaultdict[str, list[str]]:
+        granted, view = defaultdict[str, list[str]](list), self._meta.view
+        with_acls = defaultdict[str, list[str]](list)
+        for page in view.bucket_pages():
+            for row in page:
+                rules = await in_turns(bucket_rules(row.name, row.owner, view.documents(row.name)))
+                for holder, right in _grants(row.name, rules):
+                    granted[holder].append(right)
+                if rules.ownership is not Ownership.ENFORCED:
+                    with_acls[f"user/{rules.owner}" if rules.block.ignore_public_acls else EVERYONE].append(row.name)
+                await asyncio.sleep(0)
+        for holder, buckets in with_acls.items():  # it comes first, so that RIGHTS_MAX never hides it
+            effect = "make objects public" if holder == EVERYONE else "give other users access"
+            granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {first_few(buckets)}")
+        async for _, grant in self._register.grants.each():
+            if not grant.is_over(self._clock.unix_ms()):
+                right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} by a grant"
+                granted[f"person/{grant.person}"].append(right)
+        return granted
+
+    async def _keys(self, user: str) -> list[str]:
+        keys = (await self._meta.read(ListAccessKeys(user=user), deadline=self._deadline())).keys
+        return [row.access_key for row in keys if row.standing is Standing.ENABLED]
+
+    async def _users(self) -> AsyncIterator[UserRow]:
+        after, more = "", True
+        while more:
+            page = await self._meta.read(ListUsers(after=after), deadline=self._deadline())
+            more = page.more
+            for row in page.users:
+                after = row.name
+                yield row
+
+    async def _tokens(self) -> AsyncIterator[ApiTokenRow]:
+        after, more = "", True
+        while more:
+            page = await self._meta.read(ListApiTokens(after=after), deadline=self._deadline())
+            more = page.more
+            for row in page.tokens:
+                after = row.token
+                yield row
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def _of_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
+    rights = (f"role {row.role.name.lower()}", *(f"confined to {bucket}" for bucket in scope))
+    return Entry(holder=f"operator/{row.name}", created=row.created, admin=row.role is Role.ADMIN, rights=rights)
+
+
+def _of_user(row: UserRow) -> Entry:
+    rights = ("admin of all buckets",) if row.admin else ()
+    return Entry(holder=f"user/{row.name}", created=row.created, admin=row.admin, rights=rights)
+
+
+def _of_token(row: ApiTokenRow) -> Entry:
+    """A token is no admin who counts, even with that role, because it runs out and cannot renew itself."""
+    role = f"{row.name}: role {row.role.name.lower()}" + (f" as user {row.user}" if row.user else "")
+    scopes = (f"{one.access.name.lower().replace('_', ' and ')} {one.bucket}/{one.prefix}" for one in row.scopes)
+    return Entry(holder=f"token/{row.token}", created=row.created, rights=(role, *scopes))
+
+
+def _grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
+    """Yields holders with what the bucket allows them. Conditions and denials may narrow that."""
+    yield f"user/{rules.owner}", f"owns {bucket}"
+    for grant in rules.acl:
+        right = f"{bucket}: {grant.permission.value} by its list"
+        if not isinstance(grant.grantee, Group) and grant.grantee != rules.owner:
+            yield f"user/{grant.grantee}", right
+        elif grant.grantee in PUBLIC:
+            yield EVERYONE, right
+    for statement in rules.policy.statements if rules.policy else ():
+        if statement.allows:
+            named, actions = statement.principals, first_few(sorted(one.label for one in statement.actions), 3)
+            holders = [EVERYONE] if named.everyone or named.others else [f"user/{name}" for name in named.users]
+            yield from ((holder, f"{bucket}: {actions} by its policy") for holder in holders)
+
+
+def _bounded(rights: Sequence[str]) -> tuple[str, ...]:
+    rest = [f"and {len(rights) - RIGHTS_MAX:,} more"] if len(rights) > RIGHTS_MAX else []
+    return (*(right[:RIGHT_CHARACTERS_MAX] for right in rights[:RIGHTS_MAX]), *rest)

@@ -1,0 +1,207 @@
+"""Keeps incidents in control, and gathers their time lines from the history of events.
+
+    incident.open/N, incident.closed/N   the incident; the open ones fit one page of every node's copy
+    incident.story/N                     its notes and events
+    incident.count/all                   the last number
+
+One command changes all that belongs together, and records the event.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.ids import event_name
+from dwd.base.json_form import to_json
+from dwd.base.numbers import parse_number
+from dwd.base.units import first_few
+from dwd.features.compliance.reports.core import incidents as rules
+from dwd.features.compliance.reports.core.incidents import CLOSED, Change, Incident, Timeline, TimelineEntry
+from dwd.features.compliance.reports.settings import INCIDENT_SILENCE
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import ListEvents, RecordEvent, Severity
+from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
+from dwd.meta.records import CALL_SECONDS, UPDATE_ATTEMPTS, Kept, Records, numbered
+
+OPEN_MAX = 200
+INCIDENTS_MAX = 10_000
+"""Incidents are never removed. The limit keeps them from filling control."""
+LEAD_MS = 15 * 60_000
+"""The time line begins so long before the incident."""
+_OPEN, _CLOSED, _STORY, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
+
+
+@dataclass(frozen=True, slots=True)
+class _Count:
+    last: int
+
+
+class Incidents:
+    """It holds no state. Every method raises what reading and changing control raises."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._open = Records(_OPEN, Incident, meta=meta, clock=clock)
+        self._closed = Records(_CLOSED, Incident, meta=meta, clock=clock)
+        self._stories = Records(_STORY, Timeline, meta=meta, clock=clock)
+        self._count = Records(_COUNT, _Count, meta=meta, clock=clock)
+
+    async def open(self, title: str, change: Change, *, began_ms: int, by: str) -> Incident:
+        """Raises InvalidArgument, AlreadyExists, Conflict."""
+        title = rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
+        now_ms = self._clock.unix_ms()
+        if not title.strip():
+            raise InvalidArgument("incident.title", "an incident needs a title", hint="give one, or --alert")
+        if not 0 <= began_ms <= now_ms:
+            raise InvalidArgument("incident.began", "an incident begins in the past", hint="correct --began")
+
+        async def attempt() -> Incident:
+            count = await self._count.find("all")
+            number = count.value.last + 1 if count else 1
+            await self._require_room(number, title)
+            blank = Incident(
+                id=f"i{number}",
+                title=title,
+                severity="",
+                status="",
+                owner="",
+                began_unix_ms=began_ms or now_ms,
+                opened_unix_ms=now_ms,
+                updated_unix_ms=now_ms,
+            )
+            first = replace(change, status=rules.OPEN, severity=change.severity or "medium", owner=change.owner or by)
+            incident, story = rules.changed(blank, Timeline(), first, by=by, now_ms=now_ms)
+            counted = SetRecord(
+                path=f"{_COUNT}/all", body=to_json(_Count(number)), expected=count.revision if count else ABSENT
+            )
+            await self._keep(incident, story, "opened", revision=ABSENT, also=(counted,))
+            return incident
+
+        return await _uncontended(attempt)
+
+    async def change(self, name: str, change: Change, *, by: str) -> Incident:
+        """Updates or closes an incident. Raises NotFound, InvalidArgument, Conflict."""
+
+        async def attempt() -> Incident:
+            old, kept = await self._find(name)
+            incident, story = rules.changed(old, kept.value, change, by=by, now_ms=self._clock.unix_ms())
+            await self._keep(incident, story, CLOSED if change.status == CLOSED else "updated", revision=kept.revision)
+            return incident
+
+        return await _uncontended(attempt)
+
+    async def show(self, name: str) -> tuple[Incident, Timeline]:
+        """The story of an open incident includes the events up to now. Raises NotFound."""
+        incident, kept = await self._find(name)
+        return incident, kept.value if incident.status == CLOSED else await self._with_events(incident, kept.value)
+
+    async def each(self, *, closed: bool) -> AsyncIterator[Incident]:
+        """Yields the closed ones if they are asked for, and then the open ones, each oldest first."""
+        still_open = {kept.name: kept.value async for kept in self._open.each()}
+        if closed:
+            async for kept in self._closed.each():
+                still_open.pop(kept.name, None)
+                yield kept.value
+        for incident in still_open.values():
+            yield incident
+
+    async def latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
+        """Returns the last of what `each` yields, newest first, and whether there are more."""
+        found: deque[Incident] = deque(maxlen=most + 1)
+        async for incident in self.each(closed=closed):
+            found.appendleft(incident)
+        return list(found)[:most], len(found) > most
+
+    async def probe(self, _scope: Scope) -> CheckFinding | None:
+        """This and `self_test` are the check operations.incidents."""
+        view = self._meta.view
+        oldest_ms = self._clock.unix_ms() - INCIDENT_SILENCE.of(view.topology()) * 1000
+        silent = [kept.value.id for kept in self._open.known(view) if kept.value.updated_unix_ms < oldest_ms]
+        if not silent:
+            return None
+        hint = f"say how it stands: `dwctl incident update {silent[0]} --note TEXT`"
+        return CheckFinding(
+            state=State.VIOLATED, why=f"nobody attends to the open incident {first_few(silent)}", hint=hint
+        )
+
+    async def self_test(self, _scope: Scope) -> str:
+        """The canary is never stored, because no incident can be removed."""
+        canary = Incident(
+            id="i0", title="", severity="", owner="", began_unix_ms=0, opened_unix_ms=0, updated_unix_ms=0
+        )
+        try:
+            rules.changed(canary, Timeline(), Change(status=CLOSED), by="", now_ms=0)
+        except InvalidArgument:
+            return "closing a canary incident without a cause was refused"
+        raise NotRefused("incident.not_refused", "an incident could be closed without a cause")
+
+    async def _find(self, name: str) -> tuple[Incident, Kept[Timeline]]:
+        """Reads the story first: whoever goes by its revision has then seen an incident that is no older."""
+        key = _key(name)
+        story = await self._stories.find(key)
+        found = story and (await self._open.find(key) or await self._closed.find(key))
+        if not story or not found:
+            raise NotFound(
+                "incident.not_found", f"there is no incident {name[:32]!r}", hint="see `dwctl incident list`"
+            )
+        return found.value, story
+
+    async def _require_room(self, number: int, title: str) -> None:
+        others = [kept.value async for kept in self._open.each()]
+        if same := next((one for one in others if one.title == title), None):
+            hint = f"add to it with `dwctl incident update {same.id}`, or give another title"
+            raise AlreadyExists("incident.exists", f"the open incident {same.id} has this title", hint=hint)
+        if len(others) >= OPEN_MAX or number > INCIDENTS_MAX:
+            message = f"a cluster keeps {INCIDENTS_MAX:,} incidents, of which {OPEN_MAX} may be open"
+            raise Conflict("incident.too_many", message, hint="close those that are over")
+
+    async def _keep(
+        self, incident: Incident, story: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()
+    ) -> None:
+        key, body, story = _key(incident.id), to_json(incident), await self._with_events(incident, story)
+        records = [SetRecord(path=f"{_STORY}/{key}", body=to_json(story), expected=revision), *also]
+        records.append(SetRecord(path=f"{_OPEN}/{key}", body=b"" if incident.status == CLOSED else body))
+        if incident.status == CLOSED:
+            records.append(SetRecord(path=f"{_CLOSED}/{key}", body=body))
+        event = RecordEvent(
+            kind=f"incident.{verb}",
+            text=f"Incident {incident.id} was {verb}: {incident.title}",
+            about=(f"incident/{incident.id}",),
+            by=story.notes[-1].by,
+        )
+        await self._meta.control(SetRecords(records=tuple(records), events=(event,)), deadline=self._deadline())
+
+    async def _with_events(self, incident: Incident, story: Timeline) -> Timeline:
+        """Adds the events about its subjects, and then all warnings of its time."""
+        since = ListEvents(since_unix_ms=max(1, incident.began_unix_ms - LEAD_MS), limit=rules.EVENTS_MAX + 1)
+        queries = [replace(since, about=(subject,)) for subject in story.about]
+        for query in (*queries, replace(since, severity=Severity.WARNING)):
+            rows = (await self._meta.read(query, deadline=self._deadline())).events
+            moments = (
+                TimelineEntry(unix_ms=row.unix_ms, text=row.text, by=row.by, event=event_name(row.event))
+                for row in rows
+            )
+            story = rules.with_events(story, moments)
+        return story
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def _key(name: str) -> str:
+    return numbered(parse_number(name.removeprefix("i")) or 0)
+
+
+async def _uncontended(attempt: Callable[[], Awaitable[Incident]]) -> Incident:
+    for _ in range(UPDATE_ATTEMPTS):
+        try:
+            return await attempt()
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
+    raise Busy("meta.record_contended", "others keep changing incidents", hint="try again")

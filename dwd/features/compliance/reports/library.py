@@ -1,0 +1,51 @@
+"""Reads the catalogues of controls, which are files of this package."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import cache
+from importlib.resources import files
+from typing import Any
+
+from dwd.base.formats.compliance import CheckId, Framework
+from dwd.features.compliance.reports.core.controls import Catalogue, Control, Evidence, Implementation, Library
+
+
+@cache
+def library() -> Library:
+    """The first call takes a while, so make it off the event loop."""
+    checks = {CheckId(name): Implementation(**_frozen(row)) for name, row in _read("checks").items()}
+    return Library(
+        catalogues={framework: _catalogue(framework, checks) for framework in Framework},
+        checks=checks,
+        evidence={name: Evidence(**row) for name, row in _read("evidence").items()},
+    )
+
+
+def _catalogue(framework: Framework, checks: Mapping[CheckId, Implementation]) -> Catalogue:
+    document = _read(framework)
+    return Catalogue(
+        framework=framework,
+        standard=document["standard"],
+        other_numbering=document["other_numbering"],
+        controls=tuple(_controls(document, checks)),
+    )
+
+
+def _controls(document: Any, known: Mapping[CheckId, Implementation]) -> Iterator[Control]:
+    for group in document["groups"]:
+        inherited = {"group": group["title"], "applies": group.get("applies", document["applies"])}
+        for row in group["controls"]:
+            checks = [CheckId(name) for name in row.get("checks", ())]
+            evidence = [*(name for check in checks for name in known[check].evidence), *row.get("evidence", ())]
+            yield Control(**_frozen(inherited | row | {"checks": checks, "evidence": list(dict.fromkeys(evidence))}))
+
+
+def _frozen(row: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: tuple(value) if isinstance(value, list) else value for name, value in row.items()}
+
+
+def _read(name: str) -> Any:
+    import yaml  # noqa: PLC0415 - a node that makes no report never loads it
+
+    return yaml.safe_load((files(__package__) / "catalogues" / f"{name}.yaml").read_text(encoding="utf-8"))

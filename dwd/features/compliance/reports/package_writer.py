@@ -1,0 +1,129 @@
+"""Writes an evidence package as a stream (`dwd.base.formats.evidence_packages` has the format). No member is held
+whole.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import zipfile
+from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Mapping
+from contextlib import aclosing
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.evidence_packages import (
+    FORMAT,
+    MANIFEST,
+    MANIFEST_PREFIX,
+    MEMBERS_MAX,
+    SEAL_BYTES,
+    SEAL_PREFIX,
+    SIGNATURE,
+)
+from dwd.base.units import KIB
+from dwd.features.compliance.reports.core.report import Sample
+
+PIECE_BYTES = 64 * KIB
+"""This much is compressed in one turn of the event loop, and about as much is sent at a time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Member:
+    """A file of a package. Its content is fetched only when it is written."""
+
+    name: str
+    content: Callable[[], AsyncGenerator[bytes, None]]
+    samples: tuple[Sample, ...] = ()
+    """The samples that a report shows for this file."""
+
+
+async def packed(
+    members: AsyncIterable[Member],
+    heading: Mapping[str, object],
+    sign: Callable[[bytes], Awaitable[bytes]],
+    *,
+    unix_ms: int,
+) -> AsyncGenerator[bytes, None]:
+    """Yields the zip file. `heading` begins the manifest. Raises InvalidArgument, and what the members raise."""
+    writer = _Writer(unix_ms)
+    with writer.archive:
+        async for member in members:
+            if len(writer.listed) >= MEMBERS_MAX:
+                message = f"a package holds at most {MEMBERS_MAX:,} files"
+                raise InvalidArgument("evidence.too_many", message, hint="ask for a shorter period")
+            async with aclosing(writer.add(member)) as pieces:
+                async for piece in pieces:
+                    yield piece
+        document = {"format": FORMAT, **heading, "members": writer.listed}
+        manifest = (await asyncio.to_thread(json.dumps, document, indent=1)).encode()
+        signature = await sign(MANIFEST_PREFIX + manifest)
+        await asyncio.to_thread(writer.finish, {MANIFEST: manifest, SIGNATURE: signature})
+    del writer.sink.waiting[-SEAL_BYTES:]
+    while writer.sink.waiting:
+        yield writer.sink.take()
+    yield (await sign(SEAL_PREFIX + writer.sink.digest.digest())).hex().encode()
+
+
+def member_of(name: str, content: bytes, *samples: Sample) -> Member:
+    """Returns a member whose content is already in memory."""
+
+    async def whole() -> AsyncGenerator[bytes, None]:
+        yield content
+
+    return Member(name=name, content=whole, samples=samples)
+
+
+class _Sink:
+    """Takes what zipfile writes. It cannot seek, so zipfile puts sizes after the contents."""
+
+    def __init__(self) -> None:
+        self.waiting, self.digest = bytearray(), hashlib.sha256()
+
+    def write(self, data: bytes) -> int:
+        self.waiting += data
+        return len(data)
+
+    def flush(self) -> None:
+        """The bytes leave through `take`."""
+
+    def take(self) -> bytes:
+        piece = bytes(self.waiting[: 2 * PIECE_BYTES])
+        del self.waiting[: len(piece)]
+        self.digest.update(piece)
+        return piece
+
+
+class _Writer:
+    def __init__(self, unix_ms: int) -> None:
+        self._made = datetime.fromtimestamp(unix_ms / 1000, UTC).timetuple()[:6]
+        self.sink = _Sink()
+        self.listed: list[dict[str, object]] = []
+        self.archive: zipfile.ZipFile = zipfile.ZipFile(self.sink, "w")  # type: ignore[call-overload]
+        self.archive.comment = bytes(SEAL_BYTES)
+
+    async def add(self, member: Member) -> AsyncGenerator[bytes, None]:
+        digest, size = hashlib.sha256(), 0
+        with self.archive.open(self._info(member.name), "w", force_zip64=True) as stream:
+            async with aclosing(member.content()) as chunks:
+                async for chunk in chunks:
+                    for start in range(0, len(chunk), PIECE_BYTES):
+                        piece = chunk[start : start + PIECE_BYTES]
+                        digest.update(piece)
+                        size += stream.write(piece)
+                        if len(self.sink.waiting) >= PIECE_BYTES:
+                            yield self.sink.take()
+                        await asyncio.sleep(0)
+        self.listed.append({"name": member.name, "size": size, "sha256": digest.hexdigest()})
+
+    def finish(self, last: Mapping[str, bytes]) -> None:
+        for name, content in last.items():
+            self.archive.writestr(self._info(name), content)
+        self.archive.close()
+
+    def _info(self, name: str) -> zipfile.ZipInfo:
+        info = zipfile.ZipInfo(name, self._made)
+        info.compress_type, info.external_attr = zipfile.ZIP_DEFLATED, 0o100600 << 16
+        return info

@@ -1,0 +1,252 @@
+"""Keeps access reviews in control, and lets what nobody attests expire.
+
+    review.head/N              the review; all of them fit one page of every node's copy
+    review.page/N/DRAFT/K      its entries, written before the head that names the draft
+
+Invariants: one review is open at a time. An entry is marked as expiring before its access is taken away, so an
+attestation and an expiry never both succeed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.numbers import parse_number
+from dwd.base.units import DAY_SECONDS, counted, first_few, format_time
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.features.compliance.reports.core.incidents import check_line
+from dwd.features.compliance.reports.core.reviews import (
+    UNDECIDED,
+    UNSETTLED,
+    Decision,
+    Entry,
+    Review,
+    Stage,
+    decisions_when_due,
+    reason_to_spare,
+)
+from dwd.features.compliance.reports.holders import Holders
+from dwd.meta import events
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
+
+REVIEWS_KEPT = 100
+HOLDERS_MAX = 10_000
+PAGE_ENTRIES = 25
+DUE_SECONDS_DEFAULT = 14 * DAY_SECONDS
+DUE_SECONDS_MAX = 90 * DAY_SECONDS
+NOTE_CHARACTERS_MAX = 200
+CLUSTER = "the cluster"
+"""It decides when a review is due."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Head:
+    review: Review
+    draft: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Page:
+    entries: tuple[Entry, ...]
+
+
+_Pages = dict[str, _Page]
+"""By the names of their records."""
+
+
+class Reviews:
+    """It holds no state. Every method raises what reading and changing control raises."""
+
+    def __init__(self, meta: MetaClient, clock: Clock, trail: AuditLog, holders: Holders) -> None:
+        self._meta, self._clock, self._trail = meta, clock, trail
+        self._heads = Records("review.head", _Head, meta=meta, clock=clock)
+        self._pages = Records("review.page", _Page, meta=meta, clock=clock)
+        self.holders = holders
+
+    def known(self) -> list[Review]:
+        """Returns all reviews by this node's copy, oldest first."""
+        return [kept.value.review for kept in self._heads.known(self._meta.view)]
+
+    async def history(self) -> list[Review]:
+        """Returns all reviews, oldest first."""
+        return [kept.value.review async for kept in self._heads.each()]
+
+    async def show(self, name: str) -> tuple[Review, list[Entry]]:
+        """Raises NotFound."""
+        head = await self._heads.find(_key(name))
+        if head is None:
+            hint = "see `dwctl compliance review history`"
+            raise NotFound("review.not_found", f"there is no access review {name[:32]!r}", hint=hint)
+        return head.value.review, _entries(await self._pages_of(head))
+
+    async def open(self, due_seconds: int, *, by: str) -> Review:
+        """Lists who has which access now. Raises InvalidArgument, AlreadyExists, Conflict."""
+        if not 0 <= due_seconds <= DUE_SECONDS_MAX:
+            raise InvalidArgument("review.due", "a review is due within 90 days", hint="give a shorter --due")
+        last = next(reversed(await self.history()), None)
+        if last and last.stage is Stage.OPEN:
+            hint = "finish it, or `dwctl compliance review cancel`"
+            raise AlreadyExists("review.open", f"the access review {last.id} is still open", hint=hint)
+        entries, now_ms = await self.holders.with_rights(), self._clock.unix_ms()
+        if len(entries) > HOLDERS_MAX:
+            message = f"a review takes at most {HOLDERS_MAX:,} holders of access"
+            raise Conflict("review.too_many", message, hint="disable the users and tokens that are not needed")
+        due_ms = now_ms + (due_seconds or DUE_SECONDS_DEFAULT) * 1000
+        name, draft = f"r{int(last.id[1:]) + 1 if last else 1}", f"{self._meta.random_id():016x}"
+        review = Review(id=name, by=by, opened_unix_ms=now_ms, due_unix_ms=due_ms, holders=len(entries))
+        for start in range(0, len(entries), PAGE_ENTRIES):
+            page = _Page(tuple(entries[start : start + PAGE_ENTRIES]))
+            await self._pages.put(f"{_key(name)}/{draft}/{numbered(start)}", page)
+        await self._heads.trim(REVIEWS_KEPT - 1, details=self._pages)
+        await self._heads.put(_key(name), _Head(review=review, draft=draft), expected=ABSENT)
+        await self._tell(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
+        return review
+
+    async def attest(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
+        """Attests the holders, or without any all that are undecided. Returns the review and those entries.
+
+        Raises NotFound, Conflict, InvalidArgument.
+        """
+        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        head = await self._open_head()
+        pages = await self._pages_of(head)
+        chosen = _chosen(_entries(pages), holders, Decision.ATTESTED)
+        pages = await self._decide(pages, {one.holder: (Decision.ATTESTED, note) for one in chosen}, by=by)
+        return await self._settle(head, pages, {*holders, *(one.holder for one in chosen)})
+
+    async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
+        """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
+        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        if not holders:
+            raise InvalidArgument("review.nobody", "no holder is named", hint="name some, like user/alice")
+        head = await self._open_head()
+        pages = await self._pages_of(head)
+        chosen = _chosen(_entries(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
+        staying = [one for one in await self.holders.accounts() if one.holder not in holders]
+        for entry in chosen:
+            if why := reason_to_spare(entry, staying):
+                hint = "attest it, or see to that first"
+                raise SafetyRefused("review.spared", f"the access of {entry.holder} cannot expire: {why}", hint=hint)
+        pages = await self._decide(pages, {one.holder: (Decision.EXPIRING, note) for one in chosen}, by=by)
+        return await self._settle(head, pages, holders)
+
+    async def cancel(self, *, by: str) -> Review:
+        """Ends the open review, so that nothing more expires. It does not count as held. Raises NotFound."""
+        return await self._end(await self._open_head(), Stage.CANCELLED, by=by)
+
+    async def expire_overdue(self) -> None:
+        """Lets everything expire that is undecided in a review which is due."""
+        head = await self._open_head()
+        if self._clock.unix_ms() < head.value.review.due_unix_ms:
+            return
+        pages = await self._pages_of(head)
+        decisions = decisions_when_due(_entries(pages), await self.holders.accounts())
+        await self._settle(head, await self._decide(pages, decisions, by=CLUSTER), ())
+
+    async def _decide(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
+        """Returns the pages as they are afterwards."""
+        now_ms, written = self._clock.unix_ms(), {}
+        for name, page in pages.items():
+            decided = {}
+            for one in page.entries:
+                decision, note = decisions.get(one.holder, (one.decision, ""))
+                if decision is not one.decision:
+                    decided[one.holder] = replace(one, decision=decision, note=note, by=by, decided_unix_ms=now_ms)
+            written[name] = await self._rewrite(name, page, decided, while_in=UNDECIDED)
+        return written
+
+    async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
+        """Takes away what is expiring, and finishes the review if nothing is left to decide."""
+        in_force = {(one.holder, one.created) for one in await self.holders.accounts()}
+        for name, page in pages.items():
+            expiring = (one for one in page.entries if one.decision is Decision.EXPIRING)
+            ended = {one.holder: await self._take_away(head.value.review, one, in_force) for one in expiring}
+            await self._rewrite(name, page, ended, while_in={Decision.EXPIRING})
+        # They are read anew, because somebody else may have decided on the last of the others meanwhile.
+        entries, review = _entries(await self._pages_of(head)), head.value.review
+        if not any(one.decision in UNSETTLED for one in entries):
+            expired = sum(one.decision is Decision.EXPIRED for one in entries)
+            remark = f": of {counted(len(entries), 'holder')}, {expired} expired"
+            review = await self._end(head, Stage.FINISHED, remark=remark)
+        return review, [one for one in entries if one.holder in shown]
+
+    async def _take_away(self, review: Review, entry: Entry, in_force: set[tuple[str, int]]) -> Entry:
+        if (entry.holder, entry.created) not in in_force:
+            return replace(entry, decision=Decision.GONE)
+        try:
+            await self.holders.end(entry)
+        except SafetyRefused as refusal:
+            return replace(entry, decision=Decision.SPARED, note=refusal.message)
+        act = AuditEvent(
+            at_ms=self._clock.unix_ms(),
+            kind=Kind.SYSTEM,
+            outcome=Outcome.OK,
+            action="compliance:AccessExpired",
+            target=entry.holder,
+            detail=f"review {review.id}, by {entry.by}: {entry.note}",
+        )
+        self._trail.note(act)
+        await self._tell(
+            review, "expired", f"ended the access of {entry.holder}", by=entry.by, severity=Severity.WARNING
+        )
+        return replace(entry, decision=Decision.EXPIRED)
+
+    async def _rewrite(self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]) -> _Page:
+        """Replaces entries, but none on which somebody else has decided in the meantime."""
+
+        def rewritten(now: _Page | None) -> _Page:
+            entries = (now or page).entries
+            return _Page(tuple(new.get(one.holder, one) if one.decision in while_in else one for one in entries))
+
+        return await self._pages.update(name, rewritten) if new else page
+
+    async def _end(self, head: Kept[_Head], stage: Stage, *, by: str = "", remark: str = "") -> Review:
+        def ended(now: _Head | None) -> _Head:
+            now = now or head.value
+            review = replace(now.review, stage=stage, ended_unix_ms=self._clock.unix_ms())
+            return replace(now, review=review) if now.review.stage is Stage.OPEN else now
+
+        review = (await self._heads.update(head.name, ended)).review
+        await self._tell(review, review.stage, f"was {review.stage}{remark}", by=by)
+        return review
+
+    async def _tell(self, review: Review, kind: str, what: str, *, by: str, severity: Severity = Severity.INFO) -> None:
+        text, about = f"Access review {review.id} {what}", f"review/{review.id}"
+        event = RecordEvent(kind=f"review.{kind}", text=text, about=(about,), severity=severity, by=by, key=text)
+        await events.record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    async def _open_head(self) -> Kept[_Head]:
+        async for head in self._heads.each():
+            if head.value.review.stage is Stage.OPEN:
+                return head
+        raise NotFound("review.none_open", "no access review is open", hint="`dwctl compliance review open` begins one")
+
+    async def _pages_of(self, head: Kept[_Head]) -> _Pages:
+        return {kept.name: kept.value async for kept in self._pages.each(f"{head.name}/{head.value.draft}/")}
+
+
+def _entries(pages: _Pages) -> list[Entry]:
+    return [entry for page in pages.values() for entry in page.entries]
+
+
+def _chosen(entries: Sequence[Entry], holders: Collection[str], *repeated: Decision) -> list[Entry]:
+    """Returns the undecided among the holders, or all undecided. `repeated` are decisions that may be made again."""
+    if unknown := set(holders) - {one.holder for one in entries}:
+        hint = "name them as `dwctl compliance review list` does, like user/alice"
+        raise NotFound("review.no_holder", f"the review has no {first_few(sorted(unknown))[:200]}", hint=hint)
+    for one in entries:
+        if one.holder in holders and one.decision not in {*UNDECIDED, *repeated}:
+            hint = "change the access itself with `dwctl user`, `dwctl operator` or `dwctl token`"
+            raise Conflict("review.decided", f"{one.holder} is {one.decision} already", hint=hint)
+    return [one for one in entries if one.decision in UNDECIDED and (not holders or one.holder in holders)]
+
+
+def _key(name: str) -> str:
+    return numbered(parse_number(name.removeprefix("r")) or 0)

@@ -1,0 +1,94 @@
+"""The files that a node gives to a support bundle. `dwctl doctor` reads one of them too."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError, NotFound, VersionRefused
+from dwd.base.ids import NodeId
+from dwd.base.json_form import to_json
+from dwd.base.units import MIB
+from dwd.features.diagnosis.api.links import name_of
+from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
+from dwd.features.diagnosis.core.checks.nodes import SETTINGS
+from dwd.features.diagnosis.installation import LOOK_SECONDS
+from dwd.features.diagnosis.stacks import stacks
+from dwd.meta.core.control.rows import NodeRow
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import ChannelKind
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.observability import increments, recent_lines
+from dwd.runtime.observability.exposition import render
+from dwd.runtime.turns import in_turns
+
+MACHINE = "machine.json"
+PIECE_SECONDS = LOOK_SECONDS + 2.0
+PIECE_BYTES_MAX = 2 * MIB
+CALLED_MAX = 16
+"""The number of peers that a node probes. Probing every pair would cost too much in a larger cluster."""
+
+
+async def bundle_file(context: AdminContext, node: NodeId, name: str) -> pb.Piece:
+    """Builds the file locally, or fetches it from `node`. Raises NotFound and RPC errors."""
+    if node != context.node:
+        stub = stub_of(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
+        return await call(stub.GetPiece, pb.GetPieceRequest(name=name), seconds=PIECE_SECONDS, mutation=False)
+    if name not in _MAKERS:
+        raise NotFound("diagnosis.no_piece", f"there is no piece {name[:64]!r}", hint=f"one of {', '.join(_MAKERS)}")
+    content = await _MAKERS[name](context)
+    # Half a line could hold half a secret, which no pattern would know.
+    kept = content if len(content) <= PIECE_BYTES_MAX else content[: content.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1]
+    return pb.Piece(content=kept, cut_bytes=len(content) - len(kept))
+
+
+async def _machine(context: AdminContext) -> bytes:
+    peers = neighbours(context, CALLED_MAX)
+    machine, errors = await asyncio.gather(
+        context.installation.examine(context.clock), asyncio.gather(*(_why_unreached(context, row) for row in peers))
+    )
+    settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
+    unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
+    detours = {
+        name_of(context, node): "" if route.via is None else name_of(context, route.via)
+        for node, route in context.routes.detours().items()
+    }
+    return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
+
+
+async def _why_unreached(context: AdminContext, row: NodeRow) -> str:
+    try:
+        await ping(context, row.node)
+    except VersionRefused:  # an earlier daemon, which did answer
+        return ""
+    except DwError as error:
+        return error.message
+    return ""
+
+
+async def _metrics(_context: AdminContext) -> bytes:
+    await increments.gather()
+    return b"".join(await in_turns(render()))
+
+
+async def _stacks(_context: AdminContext) -> bytes:
+    return stacks().encode()
+
+
+async def _log(_context: AdminContext) -> bytes:
+    return recent_lines.ALL.text()
+
+
+async def _warnings(_context: AdminContext) -> bytes:
+    return recent_lines.WARNINGS.text()
+
+
+_MAKERS: Mapping[str, Callable[[AdminContext], Awaitable[bytes]]] = {
+    "log.jsonl": _log,
+    MACHINE: _machine,
+    "metrics.txt": _metrics,
+    "stacks.txt": _stacks,
+    "warnings.jsonl": _warnings,
+}

@@ -1,0 +1,68 @@
+"""Gathers the facts from all sources at once, each within a deadline, and answers with what the checks find."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.features.diagnosis.api import sources
+from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
+from dwd.features.diagnosis.core.doctor import CHECKS, Result, examine
+from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+
+SOURCE_SECONDS = PIECE_SECONDS + 2.0
+_SOURCES: Mapping[Source, Callable[[AdminContext], Awaitable[sources.Addition]]] = {
+    Source.STATUS: sources.status,
+    Source.MACHINES: sources.machines,
+    Source.PORTS: sources.ports,
+    Source.DEVICES: sources.devices,
+    Source.WORKERS: sources.workers,
+    Source.CONTROL: sources.control,
+    Source.BACKUPS: sources.backups,
+    Source.GOALS: sources.goals,
+    Source.ALERTS: sources.alerts,
+}
+
+
+async def run_checks(context: AdminContext, skip: frozenset[str]) -> pb.RunChecksReply:
+    """Raises InvalidArgument for a check that does not exist, and Unavailable on a node without a copy of control."""
+    if unknown := skip - {check.name for check in CHECKS}:
+        hint = "`dwctl doctor --all` names the checks"
+        raise InvalidArgument("doctor.no_check", f"there is no check {min(unknown)[:64]!r}", hint=hint)
+    topology = context.meta.view.topology()
+    facts = Facts(now_ms=context.clock.unix_ms(), asked=context.installation.name)
+    for addition in await asyncio.gather(*(_ask(context, source) for source in _SOURCES)):
+        facts = addition(facts)
+    return pb.RunChecksReply(
+        cluster=topology.cluster.name if topology.cluster else context.cluster,
+        nodes=len(topology.nodes),
+        nodes_examined=len(facts.machines),
+        checks=[_message(result, skipped=result.check.name in skip) for result in examine(facts)],
+    )
+
+
+async def _ask(context: AdminContext, source: Source) -> sources.Addition:
+    try:
+        async with asyncio.timeout(SOURCE_SECONDS):
+            return await _SOURCES[source](context)
+    except TimeoutError:
+        why = f"no answer within {SOURCE_SECONDS:.0f} s"
+    except DwError as error:
+        why = error.message
+    return lambda facts: replace(facts, missing={**facts.missing, source: f"{source}: {why}"})
+
+
+def _message(result: Result, *, skipped: bool) -> pb.CheckResult:
+    check = result.check
+    told = pb.CheckResult(name=check.name, fault=check.fault, consequence=check.consequence, state="skipped")
+    if not skipped:
+        told.state, told.more = result.state, result.more
+        told.missing.extend(result.missing)
+        for one in result.findings:
+            severity = one.severity.name.lower()
+            told.findings.add(severity=severity, subject=one.subject, evidence=one.evidence, command=one.command)
+    return told

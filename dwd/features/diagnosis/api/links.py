@@ -1,0 +1,64 @@
+"""Who reaches whom: each node tests its routes to the others."""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.base.errors import DwError
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.units import natural
+from dwd.features.diagnosis.api.peers import neighbours, stub_of
+from dwd.meta.core.control.rows import NodeRow
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.routes.table import TEST_SECONDS
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.concurrency import for_each_concurrent
+
+TESTED_MAX = 16
+"""A node tests so many others, and also tells of each detour that it uses. Every pair would be too many."""
+ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
+ASKED_AT_ONCE = 32
+
+
+async def show_links(context: AdminContext) -> pb.ShowLinksReply:
+    """Raises Unavailable on a node without a copy of control."""
+    found: dict[str, pb.NodeLinks] = {}
+
+    async def ask(row: NodeRow) -> None:
+        try:
+            if row.node == context.node:
+                told = await links_here(context)
+            else:
+                stub = stub_of(context, row.node)
+                told = await call(stub.GetLinks, pb.GetLinksRequest(), seconds=ASK_SECONDS, mutation=False)
+        except DwError as error:
+            told = pb.NodeLinks(error=error.message)
+        told.node, found[row.name] = row.name, told
+
+    rows = context.meta.view.topology().nodes
+    await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
+    return pb.ShowLinksReply(nodes=[found[name] for name in sorted(found, key=natural)])
+
+
+async def links_here(context: AdminContext) -> pb.NodeLinks:
+    """Tests the routes of this node."""
+    peers = {row.node for row in neighbours(context, TESTED_MAX)}
+
+    async def link(peer: NodeId) -> pb.NodeLink:
+        route = await context.routes.test(peer) if peer in peers else detours[peer]
+        if route is None:
+            return pb.NodeLink(to=name_of(context, peer), state="unreachable")
+        via = "" if route.via is None else name_of(context, route.via)
+        return pb.NodeLink(to=name_of(context, peer), state=route.kind, via=via)
+
+    detours = context.routes.detours()
+    links = await asyncio.gather(*map(link, peers | detours.keys()))
+    return pb.NodeLinks(links=sorted(links, key=lambda one: natural(one.to)))
+
+
+def name_of(context: AdminContext, node: NodeId) -> str:
+    """Returns the node's id where its name is not known here."""
+    topology = context.meta.view.topology_or_none()
+    row = None if topology is None else topology.node(node)
+    return hex_id(node) if row is None else row.name

@@ -1,0 +1,137 @@
+"""Measures disk, network, codec and commit on a running node, with the daemon's own connections and directories."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import assert_never
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.base.errors import Busy, DwError, InvalidArgument
+from dwd.base.ids import NodeId
+from dwd.base.limits import CHUNK_BYTES
+from dwd.features.diagnosis import benchmarks
+from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
+from dwd.features.diagnosis.core import normal
+from dwd.features.diagnosis.core.normal import Figure, Part
+from dwd.meta.core.control.records.commands import ListRecords, SetRecord
+from dwd.net.rpc.calls import call
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+
+PART_SECONDS = 20.0
+"""No further target is begun after this."""
+TARGET_SECONDS = 8.0
+PEERS_MAX = 3
+STREAMS = 4
+"""Chunks that are on their way at once, so that a rate is not that of round trips."""
+ABSENT_RECORD = "diagnosis/never-kept"
+"""Removing it is a commit like any other, and changes nothing."""
+
+Trial = Callable[[], Awaitable[list[Figure]]]
+
+
+class Measurer:
+    """One a node. It measures one thing at a time, because two measurements would spoil each other."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._measuring = False
+
+    async def measure(self, node: NodeId, part: str) -> pb.MeasurePartReply:
+        """Raises InvalidArgument, Busy, and what calling another node raises."""
+        if part not in set(Part):
+            raise InvalidArgument("diagnosis.no_part", f"{part[:64]!r} is not measured", hint=", ".join(Part))
+        if node != self._context.node:
+            stub, seconds = stub_of(self._context, node), PART_SECONDS + TARGET_SECONDS + PEER_SECONDS
+            await ping(self._context, node)  # a node that hangs is given up in seconds
+            return await call(stub.MeasurePart, pb.MeasurePartRequest(part=part), seconds=seconds, mutation=False)
+        if self._measuring:
+            raise Busy("diagnosis.measuring", "somebody else is measuring this node", hint="try again in a minute")
+        self._measuring = True
+        try:
+            return await self._run(self._trials(Part(part)))
+        finally:
+            self._measuring = False
+
+    async def _run(self, trials: Mapping[str, Trial]) -> pb.MeasurePartReply:
+        reply, clock = pb.MeasurePartReply(), self._context.clock
+        end = clock.monotonic() + PART_SECONDS
+        for target, trial in trials.items():
+            if clock.monotonic() > end:
+                reply.failures.append(f"{target}: no time was left for it")
+                continue
+            try:
+                reply.figures.extend(map(_message, await trial()))
+            except DwError as error:
+                reply.failures.append(f"{target}: {error.message}")
+        return reply
+
+    def _trials(self, part: Part) -> Mapping[str, Trial]:
+        context = self._context
+        own, run = context.installation, partial(context.installation.probes.run, seconds=TARGET_SECONDS)
+        match part:
+            case Part.DISK:
+                return {
+                    str(path): partial(run, f"measure {path}", partial(benchmarks.disk, path, context.clock))
+                    for path in (own.data, *own.devices)
+                }
+            case Part.NETWORK:
+                return {row.name: partial(self._way, row.node, row.name) for row in neighbours(context, PEERS_MAX)}
+            case Part.CODEC:
+                return {benchmarks.PROFILE: partial(run, "measure codec", partial(benchmarks.codec, context.clock))}
+            case Part.COMMIT:
+                return {"control": self._commit}
+            case _:
+                assert_never(part)
+
+    async def _way(self, node: NodeId, name: str) -> list[Figure]:
+        load = os.urandom(CHUNK_BYTES)
+
+        async def send() -> None:
+            sent = await asyncio.gather(
+                *(ping(self._context, node, load) for _ in range(STREAMS)), return_exceptions=True
+            )
+            if error := next(filter(None, sent), None):
+                raise error
+
+        trips, sends = await self._timed(partial(ping, self._context, node)), await self._timed(send)
+        return [
+            benchmarks.time_of(normal.ROUND_TRIP, name, trips),
+            benchmarks.rate_of(normal.SEND, name, sends, STREAMS * CHUNK_BYTES),
+        ]
+
+    async def _commit(self) -> list[Figure]:
+        meta, deadline = self._context.meta, self._context.deadline(TARGET_SECONDS)
+        commits = await self._timed(lambda: meta.control(SetRecord(path=ABSENT_RECORD, body=b""), deadline=deadline))
+        reads = await self._timed(lambda: meta.read(ListRecords(prefix=ABSENT_RECORD, limit=1), deadline=deadline))
+        return [
+            benchmarks.time_of(normal.COMMIT, "control", commits),
+            benchmarks.time_of(normal.QUORUM_READ, "control", reads),
+        ]
+
+    async def _timed(self, work: Callable[[], Awaitable[object]]) -> list[float]:
+        """Leaves out the first try, which may have to connect or to open a session."""
+        _ = await work()
+        samples: list[float] = []
+        while len(samples) < benchmarks.SAMPLES_MAX and sum(samples) < benchmarks.TRIAL_SECONDS:
+            began = self._context.clock.monotonic()
+            _ = await work()
+            samples.append(self._context.clock.monotonic() - began)
+        return samples
+
+
+def _message(figure: Figure) -> pb.MeasuredFigure:
+    measure = figure.measure
+    is_normal = measure.is_normal(figure.value)
+    return pb.MeasuredFigure(
+        measure=measure.name,
+        target=figure.target,
+        unit=measure.unit,
+        value=figure.value,
+        worst=figure.worst,
+        bound=measure.bound,
+        normal=is_normal,
+        advice="" if is_normal else measure.advice,
+    )

@@ -1,0 +1,279 @@
+"""The sources of the doctor's facts. Each asks what it must, and returns what adds its part to the facts."""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import os
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+
+from dwd.api.admin import profiles
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.rpc import devices as device_calls
+from dwd.api.admin.rpc.status import cluster_status
+from dwd.api.admin.rpc.workers import list_workers
+from dwd.base.errors import DwError
+from dwd.base.ids import hex_id, job_name, stamp_ms
+from dwd.base.json_form import from_json
+from dwd.base.units import DAY_MS, first_few, natural
+from dwd.blocks.placement.core.choice import choose
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
+from dwd.cluster.survival.core.goals import GoalState
+from dwd.features.alerting.engine.core.outbox import dead_letters
+from dwd.features.backup.api.backups import policy_infos
+from dwd.features.diagnosis.api.bundle_files import MACHINE, bundle_file
+from dwd.features.diagnosis.core.facts import (
+    Alerting,
+    Backup,
+    Bucket,
+    Certificate,
+    ClosedPort,
+    Device,
+    Facts,
+    Group,
+    Job,
+    MissedGoal,
+    Node,
+    Source,
+    Upgrade,
+    Worker,
+)
+from dwd.features.diagnosis.core.machine import Machine
+from dwd.features.upgrade.core.status import Waits
+from dwd.features.upgrade.progress import upgrade_progress
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.rows import NodeRow, Standing
+from dwd.pb.admin.v1 import admin_pb2
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.workers import WorkerState
+
+Addition = Callable[[Facts], Facts]
+CONNECTIONS_AT_ONCE = 64
+
+
+async def status(context: AdminContext) -> Addition:
+    found = await cluster_status(context)
+    names = {node.id: node.name for node in found.nodes}
+    up = {node.id for node in found.nodes if node.state == "up"}
+    nodes = tuple(
+        Node(
+            name=node.name,
+            zone=node.zone,
+            address=node.grpc,
+            up=node.id in up,
+            version=node.version,
+            clock_offset_seconds=node.clock_offset_seconds,
+            in_maintenance=node.maintenance_until_unix_ms > found.now_unix_ms,
+            failed_over=node.failed_over,
+            audit_waiting=node.audit_waiting if node.HasField("audit_waiting") else None,
+            audit_lost=node.audit_lost,
+        )
+        for node in found.nodes
+    )
+    groups = tuple(
+        Group(
+            group=group.group,
+            voters=tuple(names.get(member.node, member.node) for member in group.members if member.role == "voter"),
+            has_leader=bool(group.leader),
+        )
+        for group in found.groups
+    )
+    objects, certificates = found.usage.objects or found.last_known.usage.objects, tuple(_certificates(context, found))
+    return lambda facts: replace(facts, nodes=nodes, groups=groups, certificates=certificates, objects=objects)
+
+
+def _certificates(context: AdminContext, found: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
+    for node in found.nodes:
+        if (own := node.certificate).ends_unix_ms:
+            begins, ends = own.begins_unix_ms, own.ends_unix_ms
+            yield Certificate(kind="node", name=node.name, begins_ms=begins, ends_ms=ends, failing=own.failing)
+    for one in found.authorities:
+        if one.state == "signing":
+            yield Certificate(kind="authority", name=one.name, begins_ms=one.begins_unix_ms, ends_ms=one.ends_unix_ms)
+    for row in context.meta.view.operators().operators:
+        if row.expires_unix_ms and row.standing is Standing.ENABLED:
+            yield Certificate(
+                kind="operator", name=row.name, begins_ms=stamp_ms(row.changed), ends_ms=row.expires_unix_ms
+            )
+
+
+async def machines(context: AdminContext) -> Addition:
+    async def ask(row: NodeRow) -> Machine | None:
+        try:
+            return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
+        except DwError:
+            return None
+
+    rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural(row.name))
+    told = tuple(one for one in await asyncio.gather(*map(ask, rows)) if one is not None)
+    heard = {one.node for one in told}
+    return lambda facts: replace(facts, machines=told, missing=_with_silent(context, facts, Source.MACHINES, heard))
+
+
+async def ports(context: AdminContext) -> Addition:
+    closed: list[ClosedPort] = []
+
+    async def connect(place: tuple[NodeRow, str, str]) -> None:
+        row, listener, address = place
+        target = _target(address, row.addresses.grpc)
+        if target is not None and (error := await _why_closed(*target)):
+            closed.append(ClosedPort(node=row.name, listener=listener, address=address, error=error))
+
+    rows = context.meta.view.topology().nodes
+    places = [(row, *one) for row in rows for one in (("s3", row.addresses.s3), ("admin", row.addresses.admin))]
+    await for_each_concurrent(places, connect, at_once=CONNECTIONS_AT_ONCE)
+    return lambda facts: replace(facts, closed_ports=tuple(sorted(closed, key=lambda one: (one.node, one.listener))))
+
+
+def _target(address: str, grpc: str) -> tuple[str, int] | None:
+    """Returns where a listener is reached from another node. It is None for one that only its own machine may reach."""
+    host, _, port = address.rpartition(":")
+    host, called = host.strip("[]"), grpc.rpartition(":")[0].strip("[]")
+    if not port.isdigit() or (_is(host, "is_loopback") and not _is(called, "is_loopback")):
+        return None
+    return called if _is(host, "is_unspecified") else host, int(port)
+
+
+def _is(host: str, quality: str) -> bool:
+    try:
+        return bool(getattr(ipaddress.ip_address("127.0.0.1" if host == "localhost" else host), quality))
+    except ValueError:
+        return False
+
+
+async def _why_closed(host: str, port: int) -> str:
+    try:
+        async with asyncio.timeout(PEER_SECONDS):
+            _, writer = await asyncio.open_connection(host, port)
+    except TimeoutError:
+        return f"no answer within {PEER_SECONDS:.0f} s"
+    except OSError as error:
+        return os.strerror(error.errno) if error.errno and error.errno > 0 else str(error)
+    writer.close()
+    return ""
+
+
+async def devices(context: AdminContext) -> Addition:
+    found, now_ms = await device_calls.list_devices(context), context.clock.unix_ms()
+    serving = [one for one in found.devices if one.state not in {"lost", "retired"}]
+    told = tuple(
+        Device(
+            id=one.id,
+            node=one.node_name,
+            state=one.state,
+            reason=one.reason,
+            errors=one.errors,
+            avoided_by=tuple(avoidance.node_name for avoidance in one.avoided),
+            unscrubbed_days=(now_ms - one.scrub.began_unix_ms) / DAY_MS
+            if one.fragments and one.scrub.began_unix_ms
+            else 0.0,
+        )
+        for one in serving
+        if one.answered
+    )
+    heard = {row.name for row in context.meta.view.topology().nodes} - {d.node_name for d in serving if not d.answered}
+    return lambda facts: replace(
+        facts,
+        devices=told,
+        scrub_period_days=found.scrub_period_days,
+        missing=_with_silent(context, facts, Source.DEVICES, heard),
+    )
+
+
+async def workers(context: AdminContext) -> Addition:
+    found = await list_workers(context, local=False)
+    names = {hex_id(row.node): row.name for row in context.meta.view.topology().nodes}
+    told = tuple(
+        Worker(
+            node=names.get(one.node, one.node),
+            name=one.name,
+            paused=one.state == WorkerState.PAUSED.value,
+            error=one.last_error,
+        )
+        for one in found.workers
+    )
+    heard = {one.node for one in told}
+    return lambda facts: replace(facts, workers=told, missing=_with_silent(context, facts, Source.WORKERS, heard))
+
+
+async def control(context: AdminContext) -> Addition:
+    """Reads this node's copy, so that it works without a quorum."""
+    view = context.meta.view
+    domains, tier, topology = profiles.domains(context), profiles.tier(context), view.topology()
+    buckets: list[Bucket] = []
+    for page in view.bucket_pages():
+        for row in page:
+            chosen = choose(policy_of(row, topology), domains, tier)
+            survives, name = chosen.survives.devices, chosen.profile.name
+            buckets.append(Bucket(name=row.name, profile=name, survives_devices=survives, shortfall=chosen.shortfall))
+        await asyncio.sleep(0)
+    jobs = tuple(
+        Job(
+            id=job_name(row.job),
+            kind=row.kind,
+            paused=row.state is JobState.PAUSED,
+            blocker=row.blocker,
+            created_ms=stamp_ms(row.created),
+            updated_ms=stamp_ms(row.updated),
+        )
+        for row in view.live_jobs()
+    )
+    staged = topology.staged_layout
+    staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
+    upgrade, federation = _upgrade(context), view.federation()
+    regions = () if federation is None else tuple(one.name for one in federation.charter.members())
+    return lambda facts: replace(
+        facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, upgrade=upgrade, regions=regions
+    )
+
+
+def _upgrade(context: AdminContext) -> Upgrade | None:
+    found = upgrade_progress(context.meta, context.clock)
+    if found.waits is Waits.NOTHING:
+        return None
+    halted, unfinalized = found.waits is Waits.OPERATOR, found.waits is Waits.FINALIZING
+    return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
+
+
+async def goals(context: AdminContext) -> Addition:
+    missed: list[MissedGoal] = []
+    for page in context.meta.view.bucket_pages():
+        missed += [
+            MissedGoal(
+                bucket=aim.bucket,
+                goal=aim.policy.goal,
+                only_at_risk=verdict.state is GoalState.AT_RISK,
+                reason=verdict.reason,
+            )
+            for aim, verdict in await context.survival.assessor.verdicts(page)
+            if verdict.state is not GoalState.KEPT
+        ]
+        await asyncio.sleep(0)
+    return lambda facts: replace(facts, missed_goals=tuple(missed))
+
+
+async def backups(context: AdminContext) -> Addition:
+    told = tuple(
+        Backup(
+            name=one.name,
+            bucket=one.settings.bucket,
+            automatic=bool(one.settings.schedule) or one.settings.continuous,
+            alarms=tuple(one.alarms),
+        )
+        for one in await policy_infos(context.dr)
+    )
+    return lambda facts: replace(facts, backups=told)
+
+
+async def alerts(context: AdminContext) -> Addition:
+    look = await context.alerts.look(nearby=True)
+    dead = dead_letters(look.ledger.deliveries.values())
+    told = Alerting(channels=len(look.scene.channels), unheard=look.unheard_rules(), dead_letters=dead)
+    return lambda facts: replace(facts, alerting=told)
+
+
+def _with_silent(context: AdminContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:
+    silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
+    return {**facts.missing, source: f"{first_few(silent)} told nothing"} if silent else facts.missing

@@ -1,0 +1,98 @@
+"""Measures a disk and the codec of this node. Every function blocks, and is bounded in time and bytes.
+
+Invariant: the file that is written has no name, so nothing stays behind, even when the daemon is killed.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from statistics import median
+
+from dwd.base.checksum import crc32c
+from dwd.base.clock import Clock
+from dwd.base.errors import NoSpace
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.units import KIB, MIB, format_bytes
+from dwd.blocks.codec import encode, rebuild
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.features.diagnosis.core import normal
+from dwd.features.diagnosis.core.normal import Figure, Measure
+from dwd.runtime import portable
+
+TRIAL_SECONDS = 0.5
+"""No further sample is begun after this."""
+SAMPLES_MAX = 32
+PAGE_BYTES = 4 * KIB
+PIECE_BYTES = BLOCK_BYTES
+FILE_BYTES_MAX = 64 * MIB
+ROOM_FACTOR = 16
+"""A disk must have this multiple of the file's size free, so that the file takes no space that clients need."""
+PROFILE = "rs-4-2"
+
+
+def time_of(measure: Measure, target: str, samples: Sequence[float]) -> Figure:
+    return Figure(measure=measure, target=target, value=median(samples), worst=max(samples))
+
+
+def rate_of(measure: Measure, target: str, samples: Sequence[float], sample_bytes: int) -> Figure:
+    return Figure(measure=measure, target=target, value=len(samples) * sample_bytes / max(sum(samples), 1e-9))
+
+
+def sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure:
+    """Times small durable writes. Like the log's writes, they go to preallocated space. Raises OSError."""
+    page = os.urandom(PAGE_BYTES)
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+        _write(file.fileno(), page, 0)
+        return time_of(normal.SYNC, str(directory), _timed(lambda _: _write(file.fileno(), page, 0), clock, samples))
+
+
+def disk(directory: Path, clock: Clock) -> list[Figure]:
+    """Measures syncs, then writes blocks durably and reads them back past the cache. Raises OSError, NoSpace."""
+    space = os.statvfs(directory)
+    if (free := space.f_bavail * space.f_frsize) < ROOM_FACTOR * FILE_BYTES_MAX:
+        raise NoSpace("diagnosis.no_room", f"only {format_bytes(free)} are free, which clients need")
+    synced, piece = sync(directory, clock), os.urandom(PIECE_BYTES)
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+        descriptor = file.fileno()
+        writes = _timed(lambda n: _write(descriptor, piece, n * PIECE_BYTES), clock, FILE_BYTES_MAX // PIECE_BYTES)
+        portable.drop_cache(descriptor, 0, 0)
+        reads = _timed(lambda n: os.pread(descriptor, PIECE_BYTES, n * PIECE_BYTES), clock, len(writes))
+    target = str(directory)
+    return [
+        synced,
+        rate_of(normal.WRITE, target, writes, PIECE_BYTES),
+        rate_of(normal.READ, target, reads, PIECE_BYTES),
+    ]
+
+
+def codec(clock: Clock) -> list[Figure]:
+    """Measures how fast blocks are coded, rebuilt after the worst loss they survive, and checksummed."""
+    profile, block = parse_profile(PROFILE), os.urandom(BLOCK_BYTES)
+    left = dict(list(enumerate(encode(profile, block)))[profile.parity :])
+    trials: list[tuple[Measure, str, Callable[[int], object]]] = [
+        (normal.ENCODE, PROFILE, lambda _: encode(profile, block)),
+        (normal.REBUILD, PROFILE, lambda _: rebuild(profile, left, range(profile.parity))),
+        (normal.CHECKSUM, "CRC32C", lambda _: crc32c(block)),
+    ]
+    # The median leaves out the samples in which this thread waited for the interpreter.
+    return [
+        rate_of(measure, target, [median(_timed(work, clock, SAMPLES_MAX))], BLOCK_BYTES)
+        for measure, target, work in trials
+    ]
+
+
+def _write(descriptor: int, content: bytes, offset: int) -> None:
+    os.pwrite(descriptor, content, offset)
+    os.fdatasync(descriptor)
+
+
+def _timed(work: Callable[[int], object], clock: Clock, samples_max: int) -> list[float]:
+    samples: list[float] = []
+    while len(samples) < samples_max and sum(samples) < TRIAL_SECONDS:
+        began = clock.monotonic()
+        work(len(samples))
+        samples.append(clock.monotonic() - began)
+    return samples

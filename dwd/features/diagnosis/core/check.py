@@ -1,0 +1,58 @@
+"""Defines a check of `dwctl doctor`, and its findings."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.features.diagnosis.core.facts import Facts, Source
+
+
+class Severity(IntEnum):
+    ADVICE = 1
+    """It may be what the operator wants."""
+    WARNING = 2
+    """It costs speed now, or safety at the next fault."""
+    CRITICAL = 3
+    """Data or service is at stake now."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoctorFinding:
+    """`evidence` says what was seen, with figures. `command` is a suggestion; a remark may follow it after " # "."""
+
+    severity: Severity
+    subject: str
+    evidence: str
+    command: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Check:
+    """`fault` names what is looked for, and `consequence` what it leads to."""
+
+    name: str
+    fault: str
+    consequence: str
+    needs: tuple[Source, ...]
+    look: Callable[[Facts], Iterable[DoctorFinding]]
+
+
+def check(
+    name: str, fault: str, consequence: str, *needs: Source
+) -> Callable[[Callable[[Facts], Iterable[DoctorFinding]]], Check]:
+    """Makes a check of the function that looks for its fault."""
+    return lambda look: Check(name=name, fault=fault, consequence=consequence, needs=needs, look=look)
+
+
+def advice(subject: str, evidence: str, command: str) -> DoctorFinding:
+    return DoctorFinding(severity=Severity.ADVICE, subject=subject, evidence=evidence, command=command)
+
+
+def warning(subject: str, evidence: str, command: str) -> DoctorFinding:
+    return DoctorFinding(severity=Severity.WARNING, subject=subject, evidence=evidence, command=command)
+
+
+def critical(subject: str, evidence: str, command: str) -> DoctorFinding:
+    return DoctorFinding(severity=Severity.CRITICAL, subject=subject, evidence=evidence, command=command)

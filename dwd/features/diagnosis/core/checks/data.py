@@ -1,0 +1,136 @@
+"""Whether data is protected, and whether the work that protects it goes on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.base.units import first_few, format_duration
+from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
+from dwd.features.diagnosis.core.facts import Facts, Source
+
+REPAIRING = frozenset({"blocks.repair", "blocks.walk"})
+FORGOTTEN_MS = 3_600_000
+"""What waits for an operator so long has probably been forgotten."""
+
+
+@check(
+    "no-redundancy",
+    "A bucket survives less than it could or should",
+    "The loss of a disk or a node can lose its objects.",
+    Source.CONTROL,
+)
+def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
+    for bucket in facts.buckets:
+        if bucket.shortfall:
+            evidence = f"its profile {bucket.profile} {bucket.shortfall}"
+            yield warning(f"bucket {bucket.name}", evidence, f"dwctl profile explain {bucket.name}")
+        elif not bucket.survives_devices and len(facts.devices) > 1:
+            evidence = f"its profile {bucket.profile} survives the loss of no device"
+            yield warning(f"bucket {bucket.name}", evidence, f"dwctl bucket set-profile {bucket.name} auto")
+
+
+@check(
+    "survival-goal",
+    "A survival goal is not kept",
+    "The loss that the bucket is meant to survive would stop it.",
+    Source.GOALS,
+)
+def survival_goal(facts: Facts) -> Iterator[DoctorFinding]:
+    for missed in facts.missed_goals:
+        found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not kept")
+        evidence = f"its goal {missed.goal} is {state}: {missed.reason}"
+        yield found(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
+
+
+@check(
+    "no-backup",
+    "Objects are not backed up",
+    "Redundancy does not bring back what was deleted by mistake, or lost with the site.",
+    Source.BACKUPS,
+    Source.CONTROL,
+)
+def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
+    if Source.BACKUPS in facts.missing or not facts.objects:
+        return
+    command = "dwctl backup policy set nightly --repo REPO --schedule daily"
+    covered = {backup.bucket for backup in facts.backups}
+    left_out = [bucket.name for bucket in facts.buckets if bucket.name not in covered]
+    if not covered:
+        yield warning("cluster", f"no policy saves its objects, of which there are {facts.objects:,}", command)
+    elif "" not in covered and left_out:
+        yield advice("cluster", f"no policy saves the buckets {first_few(left_out)}", command)
+
+
+@check(
+    "backup-late",
+    "A backup policy does not keep up",
+    "A restore would lose more than the policy promises.",
+    Source.BACKUPS,
+)
+def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
+    for backup in facts.backups:
+        subject = f"policy {backup.name}"
+        for alarm in backup.alarms:
+            yield warning(subject, alarm.removeprefix(f"{subject}: "), f"dwctl backup policy show {backup.name}")
+        if not backup.automatic:
+            yield advice(subject, "it runs only by hand", f"dwctl backup policy set {backup.name} --schedule daily")
+
+
+@check(
+    "paused-worker",
+    "Background work is paused",
+    "What the worker repairs, collects or watches piles up.",
+    Source.WORKERS,
+)
+def paused_worker(facts: Facts) -> Iterator[DoctorFinding]:
+    for worker in facts.workers:
+        if worker.paused:
+            command = f"dwctl worker set {worker.name} --resume --node {worker.node}"
+            yield (critical if worker.name in REPAIRING else warning)(worker.node, f"{worker.name} is paused", command)
+
+
+@check("failing-worker", "Background work fails", "Its work stays undone until the cause is gone.", Source.WORKERS)
+def failing_worker(facts: Facts) -> Iterator[DoctorFinding]:
+    for worker in facts.workers:
+        if worker.error and not worker.paused:
+            yield warning(worker.node, f"{worker.name}: {worker.error}", f"dwctl worker list --node {worker.node}")
+
+
+@check(
+    "stuck-job",
+    "An old job is paused or blocked",
+    "What it began stays half done, and jobs that need the same things wait.",
+    Source.CONTROL,
+)
+def stuck_job(facts: Facts) -> Iterator[DoctorFinding]:
+    for job in facts.jobs:
+        if job.paused and (rested := facts.now_ms - job.updated_ms) > FORGOTTEN_MS:
+            evidence = f"{job.kind} has been paused for {format_duration(rested / 1000)}"
+            yield warning(job.id, evidence, f"dwctl job resume {job.id}")
+        elif job.blocker and (age := facts.now_ms - job.created_ms) > FORGOTTEN_MS:
+            evidence = f"{job.kind} began {format_duration(age / 1000)} ago, and waits for: {job.blocker}"
+            yield advice(job.id, evidence, f"dwctl why {job.id}")
+
+
+@check(
+    "layout-not-applied",
+    "A layout waits for an operator",
+    "New devices stay empty, and devices that left keep their share.",
+    Source.CONTROL,
+)
+def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
+    if facts.staged_layout_ms and facts.now_ms - facts.staged_layout_ms > FORGOTTEN_MS:
+        since = format_duration((facts.now_ms - facts.staged_layout_ms) / 1000)
+        yield warning("cluster", f"automatic layouts are off, and one was staged {since} ago", "dwctl layout apply")
+
+
+CHECKS = (
+    no_redundancy,
+    survival_goal,
+    no_backup,
+    backup_late,
+    paused_worker,
+    failing_worker,
+    stuck_job,
+    layout_not_applied,
+)

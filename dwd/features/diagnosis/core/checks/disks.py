@@ -1,0 +1,165 @@
+"""Whether the disks are durable, fast, separate, roomy and answering."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from dwd.base.units import counted, first_few, format_bytes, format_duration
+from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
+from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.features.diagnosis.core.machine import Disk
+
+SYNC_SECONDS_MAX = 0.05
+"""Even a spinning disk without a cache syncs in half of this."""
+FULL_WARNING = 0.85
+FULL_CRITICAL = 0.95
+"""With the default reserve a device takes no more writes from here on."""
+VOLATILE = frozenset({"tmpfs", "ramfs"})
+REMOTE = ("nfs", "cifs", "smb", "9p", "ceph", "fuse")
+QUEUEING_FAIRLY = frozenset({"bfq", "cfq"})
+NOT_QUEUEING = frozenset({"none", "noop"})
+VIRTUAL = ("vd", "xvd", "loop", "dm-", "md", "rbd", "nbd")
+"""Such disks often claim to rotate, and what lies below them does the scheduling."""
+SILENT = frozenset({"hung", "failed", "read_only"})
+SCRUB_PERIODS_MAX = 2
+
+
+@check(
+    "slow-sync",
+    "A disk is slow to make writes durable",
+    "Every write that goes to this disk waits that long.",
+    Source.MACHINES,
+)
+def slow_sync(facts: Facts) -> Iterator[DoctorFinding]:
+    for node, disk in _disks(facts):
+        if disk.sync_seconds is not None and disk.sync_seconds > SYNC_SECONDS_MAX:
+            took, limit = format_duration(disk.sync_seconds), format_duration(SYNC_SECONDS_MAX)
+            evidence = f"fdatasync takes {took} in {disk.path}; a sound disk stays below {limit}"
+            yield warning(node, evidence, f"dwctl debug perf --node {node} --only disk")
+
+
+@check(
+    "scheduler",
+    "A disk has the wrong I/O scheduler",
+    "Syncs of clients wait behind repair and scrubbing.",
+    Source.MACHINES,
+)
+def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
+    for node, disk in _disks(facts):
+        if disk.rotational is False and disk.scheduler in QUEUEING_FAIRLY:
+            kind, better = "solid-state", "none"
+        elif disk.rotational and disk.scheduler in NOT_QUEUEING and not disk.name.startswith(VIRTUAL):
+            kind, better = "spinning", "mq-deadline"
+        else:
+            continue
+        command = f"echo {better} > /sys/block/{disk.name}/queue/scheduler # on {node}"
+        yield advice(node, f"the {kind} disk {disk.name} uses {disk.scheduler}", command)
+
+
+@check(
+    "disk-full",
+    "A disk is nearly full",
+    "A full device takes neither writes nor repairs. A node with a full data directory stops voting.",
+    Source.MACHINES,
+)
+def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
+    for node, disk in _disks(facts):
+        share = 1 - disk.free / disk.total if disk.total else 0.0
+        if share >= FULL_WARNING:
+            evidence = f"{disk.path} is {share:.0%} full, with {format_bytes(disk.free)} left"
+            command = f"du -xh --max-depth=1 {disk.path} # on {node}" if disk.holds_log else "dwctl node join-token"
+            yield (critical if share >= FULL_CRITICAL else warning)(node, evidence, command)
+
+
+@check(
+    "file-system",
+    "Data lies on a file system that may not keep it",
+    "Acknowledged writes can vanish at a restart, or with the container or the file server.",
+    Source.MACHINES,
+)
+def file_system(facts: Facts) -> Iterator[DoctorFinding]:
+    trial = all(machine.loopback for machine in facts.machines)
+    for node, disk in _disks(facts):
+        kind = disk.file_system
+        if kind in VOLATILE or kind == "overlay" or kind.startswith(REMOTE):
+            found = advice if trial else critical if kind in VOLATILE else warning
+            command = f"dwctl node replace {node} NEW # with a node on local ext4 or XFS"
+            yield found(node, f"{disk.path} lies on {kind}", command)
+
+
+@check(
+    "shared-disk",
+    "Several devices lie on one disk",
+    "They fail together, and their free space is counted several times.",
+    Source.MACHINES,
+)
+def shared_disk(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        paths: dict[str, list[str]] = defaultdict(list)
+        for disk in machine.disks:
+            if disk.name and not disk.holds_log:
+                paths[disk.name].append(disk.path)
+        for name, sharing in paths.items():
+            if len(sharing) > 1:
+                command = "dwctl device drain DEVICE # all but one of them"
+                yield (advice if machine.loopback else warning)(
+                    machine.node, f"{name} holds {first_few(sharing)}", command
+                )
+
+
+@check(
+    "silent-device",
+    "A device or disk does not serve",
+    "Reads must decode around it, and writes lend its fragments to other devices.",
+    Source.DEVICES,
+    Source.MACHINES,
+)
+def silent_device(facts: Facts) -> Iterator[DoctorFinding]:
+    for device in facts.devices:
+        if device.state in SILENT:
+            evidence = f"device {device.id} is {device.state}" + (f": {device.reason}" if device.reason else "")
+            yield critical(device.node, evidence, f"dwctl why {device.id}")
+        elif device.avoided_by:
+            evidence = f"device {device.id} answers {first_few(device.avoided_by)} slowly or not at all"
+            yield warning(device.node, evidence, f"dwctl debug perf --node {device.node}")
+    for machine in facts.machines:
+        for disk in machine.disks:
+            if disk.error:
+                yield critical(machine.node, f"{disk.path}: {disk.error}", f"dmesg --level err # on {machine.node}")
+
+
+@check("device-errors", "A device reports errors", "Disks that begin to err often fail soon.", Source.DEVICES)
+def device_errors(facts: Facts) -> Iterator[DoctorFinding]:
+    for device in facts.devices:
+        if device.errors and device.state not in SILENT:
+            evidence = f"device {device.id} had {counted(device.errors, 'error')} since its daemon started"
+            yield warning(device.node, evidence, f"dwctl device drain {device.id}")
+
+
+@check(
+    "scrub-late",
+    "A device has not been scrubbed in time",
+    "Rot stays hidden until a repair needs the rotten fragment.",
+    Source.DEVICES,
+)
+def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
+    for device in facts.devices:
+        if device.unscrubbed_days > SCRUB_PERIODS_MAX * facts.scrub_period_days:
+            began = f"the last pass over device {device.id} began {device.unscrubbed_days:.0f} days ago"
+            evidence = f"{began}; the period is {facts.scrub_period_days:g} days"
+            yield warning(device.node, evidence, f"dwctl scrub start --device {device.id}")
+
+
+def _disks(facts: Facts) -> Iterator[tuple[str, Disk]]:
+    """Yields each disk of each node once, however many directories lie on it."""
+    for machine in facts.machines:
+        seen = set()
+        for disk in machine.disks:
+            identity = (disk.name or disk.path, disk.file_system, disk.total)
+            if identity not in seen:
+                seen.add(identity)
+                yield machine.node, disk
+
+
+CHECKS = (slow_sync, scheduler, disk_full, file_system, shared_disk, silent_device, device_errors, scrub_late)

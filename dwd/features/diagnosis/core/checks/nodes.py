@@ -1,0 +1,201 @@
+"""Whether the nodes reach each other, and agree on time, version and settings."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from dwd.base.units import first_few, format_duration
+from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
+from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.raft.core.clocks import OFF_MS, RIGHT_MS
+
+ALIKE = (
+    "blocks.dead_after_seconds",
+    "raft.election_ticks",
+    "raft.lease_reads",
+    "raft.tick_ms",
+    "s3.domain",
+    "s3.region",
+)
+"""Keys of dwd.toml that must have one value in a cluster."""
+LOG_LEVEL = "telemetry.log_level"
+SETTINGS = (*ALIKE, LOG_LEVEL)
+"""All keys that checks look at."""
+
+
+@check(
+    "node-down",
+    "A node does not answer",
+    "Its copies and votes are missing, so the cluster survives one loss less.",
+    Source.STATUS,
+)
+def node_down(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.nodes:
+        if not node.up:
+            found, expected = (advice, "; it is in maintenance") if node.in_maintenance else (warning, "")
+            yield found(
+                node.name, f"{facts.asked} gets no answer at {node.address}{expected}", f"dwctl why {node.name}"
+            )
+
+
+@check(
+    "failed-over",
+    "A running node has not been returned",
+    "It serves no clients and leads no group, so the others carry its share.",
+    Source.STATUS,
+)
+def failed_over(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.nodes:
+        if node.up and node.failed_over and not node.in_maintenance:
+            yield advice(node.name, "it answers, and is failed over", f"dwctl failover node {node.name} --return")
+
+
+@check(
+    "unreachable-node",
+    "A running node cannot be called by another",
+    "Writes go to other devices, and elections may never end.",
+    Source.MACHINES,
+)
+def unreachable_node(facts: Facts) -> Iterator[DoctorFinding]:
+    running = {node.name: node.address for node in facts.nodes if node.up}
+    for machine in facts.machines:
+        for peer, error in machine.unreached.items():
+            if peer in running:
+                host, _, port = running[peer].rpartition(":")
+                command = f"nc -vz {host.strip('[]')} {port} # on {machine.node}; open the port"
+                yield critical(machine.node, f"it cannot call {peer} at {running[peer]}: {error}", command)
+
+
+@check(
+    "broken-link",
+    "A node reaches another only through a third",
+    "Their traffic is slower and loads the third node. Losing that one may cut them apart.",
+    Source.MACHINES,
+)
+def broken_link(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        for peer, via in machine.detours.items():
+            if via:
+                yield warning(machine.node, f"it reaches {peer} only through {via}", "dwctl node links")
+
+
+@check(
+    "wrong-mtu",
+    "Large packets between two nodes get lost",
+    "The nodes send small packets instead, which is slower. Clients and other programs on that link hang.",
+    Source.MACHINES,
+)
+def wrong_mtu(facts: Facts) -> Iterator[DoctorFinding]:
+    hosts = {node.name: node.address.rpartition(":")[0].strip("[]") for node in facts.nodes}
+    for machine in facts.machines:
+        for peer, via in machine.detours.items():
+            if not via:
+                command = f"tracepath {hosts.get(peer, peer)} # on {machine.node}; lower its MTU to that of the path"
+                yield warning(machine.node, f"only small packets reach {peer} and come back", command)
+
+
+@check(
+    "unreachable-port",
+    "A port for clients takes no connection",
+    "Clients, probes or scrapers that are sent there fail.",
+    Source.PORTS,
+)
+def unreachable_port(facts: Facts) -> Iterator[DoctorFinding]:
+    running = {node.name for node in facts.nodes if node.up}
+    for port in facts.closed_ports:
+        if port.node in running:
+            evidence = f"{facts.asked} cannot connect to its {port.listener} port {port.address}: {port.error}"
+            yield warning(port.node, evidence, f"dwctl config show {port.node} # see [listen], then the firewall")
+
+
+@check(
+    "clock",
+    "A clock is wrong",
+    f"Beyond {OFF_MS:.0f} ms the node leads no group. Beyond 15 minutes it refuses S3 signatures.",
+    Source.STATUS,
+)
+def clock(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.nodes:
+        off = abs(node.clock_offset_seconds)
+        if off * 1000 > RIGHT_MS:
+            found = critical if off * 1000 > OFF_MS else warning
+            way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
+            evidence = f"its clock is {format_duration(off)} {way} the others"
+            yield found(node.name, evidence, f"timedatectl set-ntp true # on {node.name}")
+
+
+@check(
+    "version-mix",
+    "Nodes run different versions",
+    "What the newer version adds stays off until every node has it and the upgrade is finalised.",
+    Source.STATUS,
+)
+def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
+    spread = _spread({node.name: node.version for node in facts.nodes if node.version})
+    if spread:
+        yield (advice if facts.upgrade else warning)("cluster", spread, "dwctl upgrade status")
+
+
+@check(
+    "upgrade-left",
+    "An upgrade waits for an operator",
+    "What the new release adds stays off, and no other upgrade can begin.",
+    Source.CONTROL,
+)
+def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
+    if (upgrade := facts.upgrade) and (upgrade.halted or upgrade.unfinalized):
+        yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
+
+
+@check(
+    "settings-differ",
+    "Nodes disagree on a setting",
+    "The cluster behaves differently according to which node leads or answers.",
+    Source.MACHINES,
+)
+def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
+    for key in ALIKE:
+        values = {one.node: one.settings[key] or '""' for one in facts.machines if key in one.settings}
+        if spread := _spread(values):
+            odd = min(values, key=lambda node: list(values.values()).count(values[node]))
+            yield warning(key, spread, f"dwctl config show {odd} # mend its dwd.toml, and restart it")
+
+
+@check(
+    "debug-log",
+    "A node logs at the level debug",
+    "Logging takes processor time from requests and fills the disk.",
+    Source.MACHINES,
+)
+def debug_log(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        if machine.settings.get(LOG_LEVEL) == "debug":
+            command = f'dwctl config show {machine.node} # set it to "info", and restart'
+            yield advice(machine.node, f'{LOG_LEVEL} is "debug"', command)
+
+
+def _spread(values: dict[str, str]) -> str:
+    """Says which nodes have which value, the commonest first. It is empty where all agree."""
+    holders: dict[str, list[str]] = defaultdict(list)
+    for node, value in values.items():
+        holders[value].append(node)
+    if len(holders) < 2:
+        return ""
+    ranked = sorted(holders.items(), key=lambda pair: -len(pair[1]))
+    return "; ".join(f"{value} on {first_few(nodes)}" for value, nodes in ranked)
+
+
+CHECKS = (
+    node_down,
+    failed_over,
+    unreachable_node,
+    broken_link,
+    wrong_mtu,
+    unreachable_port,
+    clock,
+    version_mix,
+    upgrade_left,
+    settings_differ,
+    debug_log,
+)

@@ -1,0 +1,80 @@
+"""Whether certificates last, clients are spoken to in private, and acts are audited."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.base.ids import AUDIT_GROUP
+from dwd.base.units import counted, time_left
+from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
+from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
+from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
+
+RENEWING = {
+    "authority": "dwctl cluster authority rotate",
+    "node": "dwctl node show {name} # it should have renewed by itself",
+    "operator": "dwctl operator renew # as {name}",
+}
+
+
+@check(
+    "certificate",
+    "A certificate is near its end",
+    "Once it has expired, every connection that depends on it is refused.",
+    Source.STATUS,
+    Source.MACHINES,
+)
+def certificate(facts: Facts) -> Iterator[DoctorFinding]:
+    for one in facts.certificates:
+        long_gone = one.kind == "operator" and facts.now_ms - one.ends_ms > WARN.total_seconds() * 1000
+        if not long_gone:
+            yield from _ending(one, facts.now_ms, RENEWING[one.kind].format(name=one.name))
+    for machine in facts.machines:
+        for listener in machine.listeners:
+            if listener.ends_unix_ms:
+                kind, life = f"{listener.name} listener of", (listener.begins_unix_ms, listener.ends_unix_ms)
+                shown = Certificate(kind=kind, name=machine.node, begins_ms=life[0], ends_ms=life[1])
+                yield from _ending(shown, facts.now_ms, f"cp NEW.pem {listener.certificate} # with its key; no restart")
+
+
+def _ending(one: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
+    life = Life(begins_unix_ms=one.begins_ms, ends_unix_ms=one.ends_ms)
+    alarm = alarm_of(life, now_ms)
+    if alarm is not Alarm.NONE:
+        ends = "has expired" if alarm is Alarm.EXPIRED else f"ends in {time_left(life.seconds_left(now_ms))}"
+        evidence = f"its certificate {ends}" + (f": {one.failing}" if one.failing else "")
+        found = critical if alarm >= Alarm.URGENT and one.kind != "operator" else warning
+        yield found(f"{one.kind} {one.name}", evidence, command)
+
+
+@check(
+    "plain-http",
+    "A listener speaks plain HTTP beyond its machine",
+    "Whoever can tap the network reads objects and tokens.",
+    Source.MACHINES,
+)
+def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        for listener in machine.listeners:
+            if not listener.loopback and not listener.encrypted:
+                command = f"dwctl validate explain tls.{listener.name}_certificate"
+                yield warning(machine.node, f"its {listener.name} listener at {listener.address} has no TLS", command)
+
+
+@check(
+    "audit-gap",
+    "Acts do not reach the audit trail",
+    "Access that must be audited first is refused, and the trail lacks what was lost.",
+    Source.STATUS,
+)
+def audit_gap(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.nodes:
+        if node.audit_waiting is not None:
+            evidence = f"the trail does not answer it, and its spool holds {counted(node.audit_waiting, 'act')}"
+            yield critical(node.name, evidence, f"dwctl raft status {AUDIT_GROUP}")
+        if node.audit_lost:
+            evidence = f"it has lost {counted(node.audit_lost, 'act')} since it started"
+            yield warning(node.name, evidence, "dwctl audit query --action audit:ActsLost")
+
+
+CHECKS = (certificate, plain_http, audit_gap)

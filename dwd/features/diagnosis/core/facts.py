@@ -1,0 +1,181 @@
+"""Everything that the checks go by. Nodes are named as people name them, and times are Unix milliseconds."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from dwd.features.diagnosis.core.machine import Machine
+
+
+class Source(StrEnum):
+    """Where facts come from. Each source may fail by itself."""
+
+    STATUS = "status"
+    MACHINES = "machines"
+    PORTS = "ports"
+    DEVICES = "devices"
+    WORKERS = "workers"
+    CONTROL = "control"
+    BACKUPS = "backups"
+    GOALS = "goals"
+    ALERTS = "alerts"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Node:
+    name: str
+    zone: str
+    address: str = ""
+    up: bool = True
+    version: str = ""
+    clock_offset_seconds: float = 0.0
+    """The distance from the median of a quorum's clocks. It is positive when this clock is ahead."""
+    in_maintenance: bool = False
+    failed_over: bool = False
+    audit_waiting: int | None = None
+    """The acts in its spool, while the audit trail is unavailable to it."""
+    audit_lost: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    group: int
+    voters: tuple[str, ...]
+    has_leader: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Device:
+    """A device in service, of a node that answers."""
+
+    id: str
+    node: str
+    state: str = "active"
+    reason: str = ""
+    errors: int = 0
+    avoided_by: tuple[str, ...] = ()
+    """The nodes that ask it last or not at all, because it answered them slowly."""
+    unscrubbed_days: float = 0.0
+    """Since the beginning of its newest pass; 0 where it holds nothing."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Worker:
+    node: str
+    name: str
+    paused: bool = False
+    error: str = ""
+    """Why its last run failed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bucket:
+    name: str
+    profile: str
+    survives_devices: int
+    shortfall: str = ""
+    """What the cluster lacks for the profile."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MissedGoal:
+    """The survival goal of a bucket, where it is not kept or is at risk."""
+
+    bucket: str
+    goal: str
+    only_at_risk: bool
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Job:
+    """A job that has not ended."""
+
+    id: str
+    kind: str
+    paused: bool
+    blocker: str
+    created_ms: int
+    updated_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """A policy. An empty `bucket` stands for the whole cluster."""
+
+    name: str
+    bucket: str = ""
+    automatic: bool = True
+    alarms: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Certificate:
+    """`kind` is "node", "authority" or "operator"."""
+
+    kind: str
+    name: str
+    begins_ms: int
+    ends_ms: int
+    failing: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClosedPort:
+    """A listener of `node` that took no connection from the node that asks."""
+
+    node: str
+    listener: str
+    address: str
+    error: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alerting:
+    """Who would hear of an alert."""
+
+    channels: int = 0
+    unheard: tuple[str, ...] = ()
+    """The critical rules whose alerts no channel would be sent."""
+    dead_letters: Mapping[str, int] = field(default_factory=dict)
+    """By channel."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Upgrade:
+    """An upgrade that is not over."""
+
+    summary: str
+    halted: bool = False
+    unfinalized: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Facts:
+    """What was found. `missing` says of each source what it did not tell."""
+
+    now_ms: int
+    asked: str
+    """The node that gathered the facts."""
+    nodes: tuple[Node, ...] = ()
+    groups: tuple[Group, ...] = ()
+    certificates: tuple[Certificate, ...] = ()
+    objects: int = 0
+    machines: tuple[Machine, ...] = ()
+    closed_ports: tuple[ClosedPort, ...] = ()
+    devices: tuple[Device, ...] = ()
+    scrub_period_days: float = 0.0
+    workers: tuple[Worker, ...] = ()
+    buckets: tuple[Bucket, ...] = ()
+    missed_goals: tuple[MissedGoal, ...] = ()
+    jobs: tuple[Job, ...] = ()
+    staged_layout_ms: int = 0
+    """Since when a layout waits for an operator; 0 where none does."""
+    backups: tuple[Backup, ...] = ()
+    alerting: Alerting | None = None
+    upgrade: Upgrade | None = None
+    regions: tuple[str, ...] = ()
+    """The members of the federation, witnesses among them."""
+    missing: Mapping[Source, str] = field(default_factory=dict)

@@ -1,0 +1,116 @@
+"""The Drills service: reports, schedules, canaries and the stop."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.users import first_admin
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import job_name, parse_job_name
+from dwd.base.job_arguments import with_plain_values
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.schedules import schedules, set_schedule
+from dwd.features.drills.archive import Archive
+from dwd.features.drills.canaries import Canaries, Notes
+from dwd.features.drills.cleanup import live_drills, stop
+from dwd.features.drills.core.report import Report
+from dwd.features.drills.core.spec import KIND, SCENARIO_INFO, parse_spec, scenario_info
+from dwd.features.drills.escrow import lend
+from dwd.features.drills.injections import injections
+from dwd.features.drills.reports.signing import signed
+from dwd.features.drills.watch import SCHEDULES
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import drills_pb2 as pb
+from dwd.pb.admin.v1 import drills_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class DrillsServicer(drills_pb2_grpc.DrillsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._rendering = asyncio.Lock()
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        drills_pb2_grpc.add_DrillsServicer_to_server(self, server)
+
+    async def ListDrills(self, request: pb.ListDrillsRequest, context: Context) -> pb.ListDrillsReply:
+        parts, one = self._context.dr, request.scenario
+        return pb.ListDrillsReply(
+            scenarios=[await self._scenario(name, whole=bool(one)) for name in ([one] if one else SCENARIO_INFO)],
+            canaries=self._canaries(await Canaries(parts).notes()),
+            running=[job_name(row.job) for row in await live_drills(parts)],
+            injected=[kept.value.what async for kept in injections(parts).each()],
+            signer=await Archive(parts).public_key(),
+        )
+
+    async def GetDrillReport(self, request: pb.GetDrillReportRequest, context: Context) -> pb.DrillReportFile:
+        archive = Archive(self._context.dr)
+        report, key = await archive.named(request.drill), await archive.signer()
+        async with self._rendering:
+            content = await asyncio.to_thread(signed, report, request.format or "json", key)
+        return pb.DrillReportFile(job=report.job, content=content)
+
+    async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
+        parts, arguments = self._context.dr, {**request.arguments, "scenario": request.scenario}
+        arguments = with_plain_values(KIND, arguments, self._context.clock.unix_ms())
+        name = f"{SCHEDULES}{parse_spec(arguments).scenario}"
+        if not request.cron:
+            await schedules(parts).remove(name)
+        elif request.scenario == "key-loss":
+            raise InvalidArgument("drill.by_hand", "the cluster keeps no escrow key", hint="run key-loss by hand")
+        else:
+            times = Timetable(cron=request.cron, zone=request.zone or "UTC", window_seconds=request.window_seconds)
+            by = str(peer_of(context))
+            await set_schedule(parts, name, kind=KIND, arguments=arguments, timetable=times, asked_by=by)
+        return await self._scenario(request.scenario, whole=False)
+
+    async def SetCanaries(self, request: pb.SetCanariesRequest, context: Context) -> pb.CanaryInfo:
+        owner = await first_admin(self._context)
+        return self._canaries(await Canaries(self._context.dr).switch(request.every_seconds, owner=owner))
+
+    async def StopDrills(self, request: pb.StopDrillsRequest, context: Context) -> pb.StopDrillsReply:
+        stopped, left = await stop(self._context.dr, parse_job_name(request.job) if request.job else None)
+        return pb.StopDrillsReply(stopped=map(job_name, stopped), injected=left)
+
+    async def LendDrillIdentity(
+        self, request: pb.LendDrillIdentityRequest, context: Context
+    ) -> pb.LendDrillIdentityReply:
+        await lend(self._context.dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
+        return pb.LendDrillIdentityReply()
+
+    async def _scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:
+        made = pb.DrillScenario(name=name, does=scenario_info(name).does)
+        reports = await Archive(self._context.dr).history(name)
+        made.runs.extend(map(_run, reports if whole else reports[-1:]))
+        if kept := await schedules(self._context.dr).find(SCHEDULES + name):
+            schedule = kept.value
+            made.cron, made.due_unix_ms, made.trouble = schedule.timetable.cron, schedule.due_unix_ms, schedule.trouble
+        return made
+
+    def _canaries(self, notes: Notes) -> pb.CanaryInfo:
+        return pb.CanaryInfo(
+            every_seconds=notes.every_seconds,
+            written=notes.count,
+            last_unix_ms=notes.last_unix_ms,
+            overdue=notes.overdue(self._context.clock.unix_ms()),
+        )
+
+
+def _run(report: Report) -> pb.DrillRun:
+    return pb.DrillRun(
+        job=report.job,
+        result=report.result,
+        live=report.live,
+        repo=report.repo,
+        began_unix_ms=report.began_unix_ms,
+        rto_seconds=report.rto.seconds,
+        rpo_seconds=report.rpo.seconds,
+    )

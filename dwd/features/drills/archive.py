@@ -1,0 +1,95 @@
+"""Keeps the reports of drills in control, and the key that signs them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.ids import JobId, job_name, parse_job_name
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.core.report import Point, Report, Result
+from dwd.features.drills.core.spec import SCENARIO_INFO
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import numbered
+
+REPORTS_KEPT = 200
+"""The number is counted for each scenario."""
+TREND_MAX = 12
+_ONE = "current"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Signer:
+    public: str
+
+
+class Archive:
+    """One drill runs at a time, so there is one draft."""
+
+    def __init__(self, parts: DrContext) -> None:
+        self._reports, self._drafts = parts.records("drill.report", Report), parts.records("drill.draft", Report)
+        self._verdicts, self._view = parts.records("drill.verdict", Point), parts.meta.view
+        self._signers = parts.records("drill.signer", Signer)
+
+    async def draft(self, job: JobId) -> Report | None:
+        """Returns what the job has noted, if it ever began."""
+        kept = await self._drafts.find(_ONE)
+        return kept.value if kept and kept.value.job == job_name(job) else None
+
+    async def keep_draft(self, job: RunningJob, report: Report) -> None:
+        await self._drafts.put(_ONE, report, fence=job.fence)
+
+    async def file(self, job: RunningJob, report: Report) -> None:
+        """Keeps a report with the trend that leads to it, and drops the oldest."""
+        await self.signer()
+        earlier = [kept async for kept in self._reports.each(f"{report.scenario}/")]
+        await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)
+        alike = [one.value for one in earlier if (one.value.live, one.value.repo) == (report.live, report.repo)]
+        report = replace(report, trend=tuple(one.point() for one in (*alike, report)[-TREND_MAX:]))
+        if report.result is not Result.STOPPED:
+            await self._verdicts.put(report.scenario, report.point(), fence=job.fence)
+        await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)
+
+    def verdicts(self) -> dict[str, Point]:
+        """Returns each scenario's last drill that was not stopped, as this node's copy of control has it."""
+        return {kept.name: kept.value for kept in self._verdicts.known(self._view)}
+
+    async def find(self, scenario: str, job: JobId) -> Report | None:
+        kept = await self._reports.find(f"{scenario}/{numbered(job)}")
+        return kept.value if kept else None
+
+    async def history(self, scenario: str) -> list[Report]:
+        """Returns the reports of a scenario, oldest first."""
+        return [kept.value async for kept in self._reports.each(f"{scenario}/")]
+
+    async def named(self, name: str) -> Report:
+        """Returns a job's report, or a scenario's newest. Raises NotFound, InvalidArgument."""
+        if name in SCENARIO_INFO:
+            found = await self.history(name)
+        else:
+            found = [
+                report for scenario in SCENARIO_INFO if (report := await self.find(scenario, parse_job_name(name)))
+            ]
+        if not found:
+            raise NotFound("drill.no_report", f"there is no report of {name}", hint="see `dwctl drill list`")
+        return found[-1]
+
+    async def public_key(self) -> str:
+        """Returns the signer's key in hex. It is empty before the first report."""
+        kept = await self._signers.find(_ONE)
+        return kept.value.public if kept else ""
+
+    async def signer(self) -> Ed25519PrivateKey:
+        """Returns the key, which is made at its first use."""
+        while (kept := await self._signers.find(_ONE)) is None:
+            key = Ed25519PrivateKey.generate()
+            made = Signer(public=key.public_key().public_bytes_raw().hex())
+            try:
+                await self._signers.put(_ONE, made, expected=ABSENT, secret=key.private_bytes_raw())
+            except Conflict as error:
+                if error.code != "meta.record_changed":
+                    raise
+        return Ed25519PrivateKey.from_private_bytes(self._signers.secret(kept))

@@ -1,0 +1,146 @@
+"""Writes canary objects continuously, and notes in control when each was acknowledged.
+
+Drills hold what was restored against these notes, which never pass through a repository.
+
+Invariant: canary n + 1 is sent only after n was noted. So at any time at most one write exists that is not noted.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.core.ring import SLOTS, content
+from dwd.meta.records import numbered
+from dwd.objects.bodies import GivenBody
+from dwd.objects.context import fresh_bucket
+from dwd.objects.service import ObjectService
+from dwd.objects.transfer.own_bucket import TRANSFER
+from dwd.objects.values import Caller, ObjectHeaders
+from dwd.runtime.worker import Progress
+
+BUCKET = "dwd-canary"
+PAGE = 100
+PAGES_KEPT = 1_000
+EVERY_SECONDS_MAX = 3_600
+LATE_MS = 30_000
+_KIND = "drill.canary"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notes:
+    """The Unix ms at which the canaries from `first` on were acknowledged. `every_seconds` 0 means switched off."""
+
+    first: int = 0
+    acknowledged: tuple[int, ...] = ()
+    every_seconds: int = 0
+    switched_unix_ms: int = 0
+
+    @property
+    def count(self) -> int:
+        return self.first + len(self.acknowledged)
+
+    @property
+    def last_unix_ms(self) -> int:
+        return self.acknowledged[-1] if self.acknowledged else 0
+
+    def overdue(self, now_unix_ms: int) -> bool:
+        due = max(self.last_unix_ms, self.switched_unix_ms) + self.every_seconds * 1000
+        return bool(self.every_seconds) and now_unix_ms > due + LATE_MS
+
+
+class Canaries:
+    """Implements `Worker`. Keys begin with the cluster's id, because regions share the bucket."""
+
+    name = "dr.canary"
+    idle_seconds = 1.0
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+        self._head, self._pages = parts.records(_KIND, Notes), parts.records("drill.canary_page", Notes)
+
+    @cached_property
+    def _objects(self) -> ObjectService:
+        """Has no screen, because no rule on data may stop the canaries."""
+        return ObjectService(replace(self._parts.objects, screen=None))
+
+    def key(self, slot: int) -> str:
+        return f"{self._parts.cluster}/{slot:02}"
+
+    async def notes(self) -> Notes:
+        """Returns the newest notes."""
+        kept = await self._head.find(self._parts.cluster)
+        return kept.value if kept else Notes()
+
+    async def switch(self, every_seconds: int, *, owner: str) -> Notes:
+        """Sets the period, and makes the bucket for `owner`. Raises InvalidArgument, Conflict."""
+        parts = self._parts
+        if every_seconds > EVERY_SECONDS_MAX:
+            raise InvalidArgument("drill.canary_period", "canaries are written at least hourly", hint="try 10s")
+        if every_seconds:
+            with suppress(AlreadyExists):
+                caller = Caller(user=owner, access_key="", admin=True)
+                await self._objects.create_bucket(caller, BUCKET, deadline=parts.deadline())
+            holder = (await fresh_bucket(parts.objects, BUCKET, deadline=parts.deadline())).owner
+            if holder != owner and not ((user := parts.meta.view.user(holder)) and user.admin):
+                raise Conflict("drill.canary_bucket", f"{BUCKET} belongs to {holder}", hint="have that bucket deleted")
+        now = parts.clock.unix_ms()
+        return await self._head.update(
+            parts.cluster, lambda old: replace(old or Notes(), every_seconds=every_seconds, switched_unix_ms=now)
+        )
+
+    async def work(self) -> Progress:
+        meta = self._parts.meta
+        if meta.leads(CONTROL_GROUP) and meta.view.has_records(_KIND):
+            notes = await self.notes()
+            if 0 < notes.every_seconds * 1000 <= self._parts.clock.unix_ms() - notes.last_unix_ms:
+                await self.write(notes)
+        return Progress.IDLE
+
+    async def write(self, notes: Notes) -> None:
+        """Writes the canary that follows these notes. One whose outcome stays unknown is written again later."""
+        parts, number = self._parts, notes.count
+        if len(notes.acknowledged) == PAGE:
+            await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
+        modified_unix_ms = await self.put(self.key(number % SLOTS), content(number))
+        at = max(parts.clock.unix_ms(), modified_unix_ms, notes.last_unix_ms)
+
+        def noted(found: Notes | None) -> Notes:
+            old = found or notes
+            if old.count != number:
+                return old
+            if len(old.acknowledged) == PAGE:
+                return replace(old, first=number, acknowledged=(at,))
+            return replace(old, acknowledged=(*old.acknowledged, at))
+
+        await self._head.update(parts.cluster, noted)
+
+    async def put(self, key: str, body: bytes) -> int:
+        """Writes an object to the bucket without noting it, and returns its time in Unix ms."""
+        given, deadline = GivenBody(body), self._parts.deadline()
+        made = await self._objects.put(TRANSFER, BUCKET, key, given, headers=ObjectHeaders(), deadline=deadline)
+        return made.modified_unix_ms
+
+    async def newest_before(self, unix_ms: int) -> tuple[int, int] | None:
+        """Returns number and time of the last canary acknowledged before then, if the notes reach back so far."""
+        page: Notes | None = await self.notes()
+        while page is not None:
+            if at := bisect_left(page.acknowledged, unix_ms):
+                return page.first + at - 1, page.acknowledged[at - 1]
+            page = await self._page_of(page.first - 1)
+        return None
+
+    async def acknowledged(self, number: int) -> int | None:
+        """Returns the time of a canary, if it is in the notes."""
+        head = await self.notes()
+        page = head if number >= head.first else await self._page_of(number)
+        return page.acknowledged[number - page.first] if page and number < page.count else None
+
+    async def _page_of(self, number: int) -> Notes | None:
+        kept = await self._pages.find(numbered(number // PAGE % PAGES_KEPT))
+        return kept.value if kept and kept.value.first <= number < kept.value.count else None

@@ -1,0 +1,71 @@
+"""Stops drills, and cleans up after runners that died."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.ids import CONTROL_GROUP, JobId, job_name
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.core.spec import KIND
+from dwd.features.drills.injections import INJECTION_KIND, injections, undo_abandoned
+from dwd.features.drills.scratch.directory import left_over
+from dwd.features.drills.scratch.reaper import clear
+from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
+from dwd.runtime.worker import Progress
+
+STOP_SECONDS = 4.0
+POLL_SECONDS = 0.1
+
+
+async def live_drills(parts: DrContext) -> tuple[JobRow, ...]:
+    """Returns the unfinished drills, newest first."""
+    return (await parts.jobs().page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
+
+
+async def stop(parts: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]]:
+    """Cancels one drill or all, and undoes their injected faults from this node. Raises NotFound.
+
+    Returns the drills, and the faults that remain after STOP_SECONDS. `Janitor` keeps trying to undo those.
+    """
+    deadline = parts.deadline(STOP_SECONDS)
+    chosen = [row.job for row in await live_drills(parts) if job in {None, row.job}]
+    if job is not None and not chosen:
+        raise NotFound("drill.not_running", f"{job_name(job)} is no running drill", hint="see `dwctl drill list`")
+    for one in chosen:
+        with suppress(Conflict):  # it has just ended
+            await parts.jobs().ask(one, JobWish.CANCEL, deadline=parts.deadline())
+
+    async def left() -> list[str]:
+        return [kept.value.what async for kept in injections(parts).each() if job in {None, kept.value.job}]
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(deadline - parts.clock.monotonic()):
+            while await left() or any(row.job in chosen for row in await live_drills(parts)):
+                with suppress(DwError):  # the answer says what stays
+                    await undo_abandoned(parts)
+                await asyncio.sleep(POLL_SECONDS)
+    return chosen, await left()
+
+
+class Janitor:
+    """Implements `Worker`."""
+
+    name = "dr.drill_janitor"
+    idle_seconds = 3.0
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+        self._swept = False
+
+    async def work(self) -> Progress:
+        parts = self._parts
+        if not self._swept:
+            for root in left_over(parts.scratch):
+                await asyncio.to_thread(clear, root)
+            self._swept = True
+        if parts.meta.leads(CONTROL_GROUP) and parts.meta.view.has_records(INJECTION_KIND):
+            await undo_abandoned(parts)
+        return Progress.IDLE

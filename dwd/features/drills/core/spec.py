@@ -1,0 +1,86 @@
+"""Lists the scenarios with their default objectives, and parses the arguments of the job `drill.run`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.quantities import parse_duration
+
+KIND = "drill.run"
+_COMMON = ("scenario", "rto", "rpo", "timeout")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScenarioInfo:
+    """Describes a scenario. `takes` names its own arguments."""
+
+    does: str
+    rto: str
+    rpo: str = "0"
+    timeout: str = "30m"
+    takes: tuple[str, ...] = ()
+
+
+_FROM = ("repo", "policy")
+SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
+    "full-restore": ScenarioInfo(does="restores the newest backup", rto="4h", rpo="25h", timeout="12h", takes=_FROM),
+    "point-in-time": ScenarioInfo(does="restores to a moment", rto="4h", rpo="5m", timeout="12h", takes=(*_FROM, "at")),
+    "region-failover": ScenarioInfo(
+        does="moves clients to another region and back", rto="5m", rpo="1m", takes=("region",)
+    ),
+    "node-loss": ScenarioInfo(
+        does="makes all data redundant without one node", rto="1h", timeout="4h", takes=("node",)
+    ),
+    "corruption": ScenarioInfo(does="flips bytes, and has them found and repaired", rto="15m"),
+    "key-loss": ScenarioInfo(
+        does="restores with the escrow key alone", rto="4h", rpo="25h", timeout="12h", takes=_FROM
+    ),
+    "quorum-loss": ScenarioInfo(
+        does="recovers from one voter of three", rto="15m", rpo="5m", timeout="12h", takes=_FROM
+    ),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrillSpec:
+    """The parsed arguments of one drill."""
+
+    scenario: str
+    rto_seconds: int
+    rpo_seconds: int
+    timeout_seconds: int
+    repo: str = ""
+    policy: str = ""
+    at: str = ""
+    node: str = ""
+    region: str = ""
+
+    @property
+    def live(self) -> bool:
+        """A drill acts on the real cluster only where one of its nodes or regions is named."""
+        return bool(self.node or self.region)
+
+
+def scenario_info(scenario: str) -> ScenarioInfo:
+    """Returns the description of a scenario. Raises NotFound."""
+    if scenario not in SCENARIO_INFO:
+        hint = f"there are: {', '.join(SCENARIO_INFO)}"
+        raise NotFound("drill.no_such_scenario", f"there is no scenario {scenario[:64]!r}", hint=hint)
+    return SCENARIO_INFO[scenario]
+
+
+def parse_spec(arguments: Mapping[str, str]) -> DrillSpec:
+    """Reads a job's arguments. Raises NotFound, InvalidArgument."""
+    offer = scenario_info(scenario := arguments.get("scenario", ""))
+    if strange := sorted(set(arguments) - {*_COMMON, *offer.takes}):
+        hint = f"it takes: {', '.join((*offer.takes, *_COMMON[1:]))}"
+        raise InvalidArgument("drill.arguments", f"{scenario} takes no {strange[0][:32]!r}", hint=hint)
+    return DrillSpec(
+        scenario=scenario,
+        rto_seconds=parse_duration(arguments.get("rto", offer.rto)),
+        rpo_seconds=parse_duration(arguments.get("rpo", offer.rpo)),
+        timeout_seconds=parse_duration(arguments.get("timeout", offer.timeout)),
+        **{name: arguments.get(name, "") for name in offer.takes},
+    )

@@ -1,0 +1,95 @@
+"""Defines the interface of a scenario, and the state of a running drill."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from typing import Protocol, TypeVar
+
+from dwd.base.errors import DwError
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.archive import Archive
+from dwd.features.drills.core.report import Check, Event, Report, one_line
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.meta.jobs.kinds import RunningJob
+
+A = TypeVar("A")
+
+PATIENCE_SECONDS = 180.0
+POLL_SECONDS = 0.25
+UNTOUCHED = "this cluster's nodes and data are not touched"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrillPlan:
+    """`scope` says what is done to which cluster. `repo` names the repository that is read, if any."""
+
+    scope: tuple[str, ...]
+    scratch_bytes: int = 0
+    repo: str = ""
+
+
+class Scenario(Protocol):
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        """Plans the drill without changing anything. Raises if the drill cannot or must not run."""
+        ...
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Runs once and may be cancelled anywhere. Any error fails the drill. `scratch` is not started yet."""
+        ...
+
+
+class DrillRun:
+    """One run of a scenario. Its methods add to `report`."""
+
+    def __init__(self, parts: DrContext, job: RunningJob, order: DrillSpec, report: Report) -> None:
+        self.parts, self.job, self.order, self.report = parts, job, order, report
+        self._declared = parts.clock.monotonic()
+
+    async def note(self, text: str, *, then: str = "") -> None:
+        """Adds an event to the timeline, durably. `then` says what the job waits for next."""
+        event = Event(unix_ms=self.parts.clock.unix_ms(), text=one_line(text))
+        self.report = replace(self.report, timeline=(*self.report.timeline, event))
+        await Archive(self.parts).keep_draft(self.job, self.report)
+        await self.job.report(blocker=then)
+
+    def check(self, claim: str, holds: bool, evidence: str) -> None:
+        """Records the result of a check. The drill continues even if the check failed."""
+        made = Check(claim=claim, holds=holds, evidence=one_line(evidence))
+        self.report = replace(self.report, proof=(*self.report.proof, made))
+
+    def declare(self) -> None:
+        """Declares the disaster, which starts the clock."""
+        self._declared = self.parts.clock.monotonic()
+
+    def elapsed(self) -> float:
+        """Returns the seconds since the disaster."""
+        return round(self.parts.clock.monotonic() - self._declared, 3)
+
+    def recovered(self, basis: str) -> None:
+        """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
+        if all(one.holds for one in self.report.proof):
+            self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
+
+    def stalled(self, seconds: float, basis: str) -> None:
+        """Records the RTO that a client observed. It has the same objective as the overall RTO."""
+        self.report = replace(self.report, client_rto=replace(self.report.rto, seconds=seconds, basis=basis))
+
+    def lost(self, span_ms: int, basis: str) -> None:
+        """Records the RPO."""
+        self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
+
+    async def until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
+        """Returns the first good answer. Errors count as bad answers. Raises DwError after PATIENCE_SECONDS."""
+        await self.job.report(blocker=what)
+        deadline, last = self.parts.deadline(PATIENCE_SECONDS), ""
+        while self.parts.clock.monotonic() < deadline:
+            try:
+                if good(found := await look()):
+                    return found
+            except DwError as error:
+                last = f"; the last error was: {error.message}"
+            await asyncio.sleep(POLL_SECONDS)
+        raise DwError("drill.in_vain", f"waited {PATIENCE_SECONDS:.0f} s in vain for {what}{last}")

@@ -1,0 +1,56 @@
+"""Carries an escrow identity from an operator to the runner of a drill.
+
+The runner publishes a key whose private half exists only in its memory, and the identity is sealed to that. So what
+stays in control's log cannot be opened afterwards, not even with the cluster's keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+
+from cryptography.hazmat.primitives import hpke
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.ids import JobId, job_name
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.drill_run import POLL_SECONDS, DrillRun
+
+IDENTITY_BYTES_MAX = 4_096
+_KIND, _ONE = "drill.envelope", "current"
+_SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_128_GCM)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Envelope:
+    job: JobId
+    public: bytes
+    sealed: bytes = b""
+
+
+async def borrow(drill: DrillRun) -> bytes:
+    """Waits for the identity, and returns it."""
+    envelopes, key, job = drill.parts.records(_KIND, Envelope), X25519PrivateKey.generate(), drill.job
+    await envelopes.put(_ONE, Envelope(job=job.id, public=key.public_key().public_bytes_raw()), fence=job.fence)
+
+    async def look() -> bytes:
+        return kept.value.sealed if (kept := await envelopes.find(_ONE)) else b""
+
+    sealed = await drill.until("the escrow identity: `dwctl drill run key-loss --identity FILE`", look)
+    await envelopes.remove(_ONE, fence=job.fence)
+    return _SUITE.decrypt(sealed, key)
+
+
+async def lend(parts: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
+    """Hands the identity over once the drill asks for it. Raises InvalidArgument, NotFound, Conflict."""
+    if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
+        raise InvalidArgument("drill.identity", "that is no identity", hint="give a file of `dwctl backup keygen`")
+    envelopes = parts.records(_KIND, Envelope)
+    while (kept := await envelopes.find(_ONE)) is None or kept.value.job != job:
+        if (await parts.jobs().get(job, deadline=parts.deadline())).over or parts.clock.monotonic() > deadline:
+            name = job_name(job)
+            raise Conflict("drill.not_asking", f"{name} asks for no identity", hint=f"see `dwctl job show {name}`")
+        await asyncio.sleep(POLL_SECONDS)
+    sealed = _SUITE.encrypt(identity, X25519PublicKey.from_public_bytes(kept.value.public))
+    await envelopes.put(_ONE, replace(kept.value, sealed=sealed), expected=kept.revision)

@@ -1,0 +1,256 @@
+"""The job `drill.run`: it guards a scenario, undoes what that did, and files the report.
+
+A rehearsal is never resumed, since its clock and its scratch cluster go with the runner. Whoever takes over ends it as
+stopped. The draft tells the successor how far it got, and is final once it has an end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.errors import Busy, DwError, SafetyRefused
+from dwd.base.ids import job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.slo.objectives import Indicator
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, verify_results
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.archive import Archive
+from dwd.features.drills.canaries import Canaries
+from dwd.features.drills.cleanup import live_drills
+from dwd.features.drills.core.report import Figure, Report, Result, broken_off, judged, one_line, shown, with_undoing
+from dwd.features.drills.core.spec import KIND, DrillSpec, parse_spec
+from dwd.features.drills.drill_run import DrillRun, Scenario
+from dwd.features.drills.injections import injections, undo
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import ScratchDirectory, require_space, scratch_dir
+from dwd.features.slo.drills import LatencyCheck, burning, count_drill
+from dwd.meta.core.control.job_rows import arguments_of
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.objects.s3client.server import Server
+from dwd.runtime.clock import SystemRng
+from dwd.runtime.concurrency import first_error
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+BEAT_SECONDS = 0.2
+LOOK_SECONDS = 2.0
+BAD_LOOKS_MAX = 3
+"""Trouble counts once it is seen so often in a row. One late answer of a node stops nothing."""
+UNDO_SECONDS = 120.0
+_OUTCOMES = {Result.PASSED: Outcome.SUCCESSFUL, Result.FAILED: Outcome.FAILED, Result.TIMED_OUT: Outcome.TIMED_OUT}
+
+_ENDED = metrics.counter(
+    "dwd.drills.ended",
+    "Drills that this node reported on, by scenario and result",
+    "{drill}",
+    labels=("scenario", "result"),
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.dr")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Details:
+    repo: str
+    forced: bool
+
+
+class DrillKind:
+    """Implements `JobKind`. `troubles` returns the reasons why the cluster is not healthy."""
+
+    name = KIND
+
+    def __init__(
+        self,
+        parts: DrContext,
+        scenario_of: Callable[[DrillSpec], Scenario],
+        troubles: Callable[[], Awaitable[Sequence[str]]],
+    ) -> None:
+        self._parts, self._scenario_of, self._troubles = parts, scenario_of, troubles
+        self._archive, self._canaries = Archive(parts), Canaries(parts)
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        order = parse_spec(arguments)
+        forced = force and not order.live
+        for row in await live_drills(self._parts):
+            if row.arguments != arguments_of(arguments):
+                raise Busy("drill.under_way", f"drill {job_name(row.job)} is under way", hint="wait, or stop it")
+        async for kept in injections(self._parts).each():
+            raise Busy("drill.under_way", f"{kept.value.what} by drill {kept.name}", hint="see `dwctl drill list`")
+        if not forced and (trouble := await self._lasting_trouble()):
+            hint = "mend that first: `dwctl why cluster`" + ("" if order.live else "; or override: --force")
+            raise SafetyRefused("drill.degraded", f"no drill on a degraded cluster: {trouble}", hint=hint)
+        outline = await self._scenario_of(order).outline(order)
+        require_space(self._parts.scratch, outline.scratch_bytes)
+        alarms = "" if forced else "if this cluster degrades or its canaries fail, "
+        return JobPlan(
+            steps=(f"rehearse {order.scenario}",),
+            lines=(
+                *outline.scope,
+                f"objectives: RTO {shown(order.rto_seconds)}, RPO {shown(order.rpo_seconds)}",
+                f"it stops {alarms}if the runner's disk fills, or after {shown(order.timeout_seconds)}",
+            ),
+            warnings=("forced: the health of this cluster is not watched",) if forced else (),
+            details=to_json(_Details(repo=outline.repo, forced=forced)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        if await self._archive.draft(job.id) is None:
+            while older := [row for row in await live_drills(self._parts) if row.job < job.id]:
+                await job.report(blocker=f"drill {job_name(older[0].job)}")
+                await job.wait(LOOK_SECONDS)
+            if repo := from_json(_Details, job.plan.details).repo:
+                await repo_lock.enter(self._parts, repo, job)
+            drill = await self._begun(job)
+            await drill.note(f"the drill began on node {drill.report.runner}")
+            report = await self._played(drill)
+            await self._archive.keep_draft(job, replace(report, ended_unix_ms=self._parts.clock.unix_ms()))
+        await self._conclude(job, "it was paused, or its runner was lost")
+
+    async def verify(self, job: RunningJob) -> None:
+        report = await self._archive.named(job_name(job.id))
+        if report.result is not Result.PASSED:
+            message = f"{report.scenario} {report.result}: {report.failures[0]}"
+            raise DwError(f"drill.{report.result.name.lower()}", message, hint=f"see `dwctl drill report {report.job}`")
+        job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {one}" for name, one in report.figures()))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await self._conclude(job, "an operator stopped it")
+
+    async def _begun(self, job: RunningJob) -> DrillRun:
+        parts, topology = self._parts, self._parts.meta.view.topology()
+        order = replace(parse_spec(job.arguments), repo=from_json(_Details, job.plan.details).repo)
+        report = await self._archive.draft(job.id) or Report(
+            job=job_name(job.id),
+            scenario=order.scenario,
+            live=order.live,
+            repo=order.repo,
+            cluster=one_line(f"{topology.cluster.name if topology.cluster else ''} ({parts.cluster})"),
+            asked_by=one_line((await parts.jobs().get(job.id, deadline=parts.deadline())).asked_by),
+            runner=one_line(node_name(topology, parts.node)),
+            scope=tuple(map(one_line, (*job.plan.lines, *job.plan.warnings))),
+            began_unix_ms=parts.clock.unix_ms(),
+            rto=Figure(objective_seconds=order.rto_seconds),
+            rpo=Figure(objective_seconds=order.rpo_seconds),
+        )
+        return DrillRun(parts, job, order, report)
+
+    async def _played(self, drill: DrillRun) -> Report:
+        """Returns the judged report. Raises LeaseLost only."""
+        limit = asyncio.timeout(drill.order.timeout_seconds)
+        try:
+            async with limit:
+                await self._guarded(drill)
+        except LeaseLost:
+            raise
+        except SafetyRefused as error:
+            return broken_off(drill.report, Result.STOPPED, error.message)
+        except DwError as error:
+            return broken_off(drill.report, Result.FAILED, error.message)
+        except Exception as error:  # noqa: BLE001 - whatever goes wrong, there is a report and the undoing
+            if limit.expired():
+                return broken_off(drill.report, Result.TIMED_OUT, f"it took over {shown(drill.order.timeout_seconds)}")
+            _log.exception("a drill met an unexpected error", job=drill.report.job)
+            return broken_off(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
+        return judged(drill.report)
+
+    async def _guarded(self, drill: DrillRun) -> None:
+        """Plays the scenario beside its guards. The plan was made earlier and elsewhere, so it is checked again."""
+        parts, scenario = self._parts, self._scenario_of(drill.order)
+        require_space(parts.scratch, (await scenario.outline(drill.order)).scratch_bytes)
+        if drill.order.live:
+            await self._require_health()
+        async with scratch_dir(parts.scratch) as place, Server(clock=parts.clock, rng=SystemRng()) as server:
+            try:
+                async with asyncio.TaskGroup() as tasks:
+                    guards = [tasks.create_task(one) for one in (_beat(drill.job, place), self._watch(drill.job))]
+                    await scenario.play(drill, ScratchCluster(place, server))
+                    for guard in guards:
+                        guard.cancel()
+            except ExceptionGroup as group:
+                raise first_error(group) from group
+
+    async def _watch(self, job: RunningJob) -> None:
+        forced = from_json(_Details, job.plan.details).forced
+        latency = LatencyCheck(self._parts.meta, self._parts.clock, self._parts.clock.unix_ms())
+        while True:
+            await asyncio.sleep(LOOK_SECONDS)
+            require_space(self._parts.scratch, 0)
+            if not forced:
+                await self._require_health(latency)
+
+    async def _require_health(self, latency: LatencyCheck | None = None) -> None:
+        if trouble := await self._lasting_trouble(latency):
+            raise SafetyRefused("drill.degraded", f"this cluster degraded: {trouble}")
+
+    async def _lasting_trouble(self, latency: LatencyCheck | None = None) -> str:
+        found: list[str] = []
+        for look in range(BAD_LOOKS_MAX):
+            await asyncio.sleep(LOOK_SECONDS if look else 0)
+            try:
+                found = [*await self._troubles(), *await burning(self._parts.meta, self._parts.clock)]
+                if latency is not None and (slow := await latency.slowed()):
+                    found.append(slow)
+                if (await self._canaries.notes()).overdue(self._parts.clock.unix_ms()):
+                    found.append("canary writes fail")
+            except DwError as error:
+                found = [error.message]
+            if not found:
+                break
+        return one_line("; ".join(found))
+
+    async def _conclude(self, job: RunningJob, otherwise: str) -> None:
+        """Undoes and reports. `otherwise` is the reason to give where the rehearsal has not ended by itself."""
+        parts, report = self._parts, (await self._begun(job)).report
+        if await self._archive.find(report.scenario, job.id) is not None:
+            return
+        if not report.ended_unix_ms:
+            report = broken_off(report, Result.STOPPED, otherwise)
+        if report.live:
+            report = with_undoing(report, done=await self._undone(job))
+        report = replace(report, ended_unix_ms=parts.clock.unix_ms())
+        if report.scenario == "full-restore" and report.result in _OUTCOMES:
+            await verify_results(parts, report.repo).put(Depth.RESTORE, _verdict(job, report), fence=job.fence)
+        if report.result is not Result.STOPPED:
+            figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
+            await count_drill(parts.meta, parts.clock, job=report.job, scenario=report.scenario, figures=figures)
+        await self._archive.file(job, report)
+        _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
+        log = _log.info if report.result is Result.PASSED else _log.warning
+        log("a drill ended", job=report.job, scenario=report.scenario, result=report.result.value)
+
+    async def _undone(self, job: RunningJob) -> bool:
+        deadline = self._parts.deadline(UNDO_SECONDS)
+        while self._parts.clock.monotonic() < deadline:
+            with suppress(DwError):  # the report says so if it lasts, and the janitor shows the error
+                if await undo(self._parts, job.id):
+                    return True
+            await job.report(blocker="the undoing of what the drill injected")
+            await job.wait(BEAT_SECONDS)
+        return False
+
+
+async def _beat(job: RunningJob, place: ScratchDirectory) -> None:
+    while True:
+        place.beat()
+        await job.wait(BEAT_SECONDS)
+
+
+def _verdict(job: RunningJob, report: Report) -> VerifyResult:
+    """Judges the backup alone. An RTO is taken only of a proven restore, and a missed objective is no damage."""
+    proven = report.rto.seconds is not None and all(one.holds for one in report.proof)
+    return VerifyResult(
+        outcome=Outcome.SUCCESSFUL if proven else _OUTCOMES[report.result],
+        job=job.id,
+        started_unix_ms=report.began_unix_ms,
+        ended_unix_ms=report.ended_unix_ms,
+        summary=f"restored into a scratch cluster in {shown(report.rto.seconds)}" if proven else "no proven restore",
+        findings=() if proven else report.failures,
+    )

@@ -1,0 +1,67 @@
+"""What a report says to people, as plain text in tables. HTML and PDF only lay it out."""
+
+from __future__ import annotations
+
+from dwd.base.reports.sheet import Bar, Section, Sheet
+from dwd.base.units import format_time
+from dwd.features.drills.core.report import Figure, Report, shown
+
+
+def sheet_of(report: Report, signer: str) -> Sheet:
+    began = report.began_unix_ms
+    made = [
+        Section("What failed", (100,), (), [(text,) for text in report.failures]),
+        Section(
+            "Figures",
+            (8, 15, 15, 10, 52),
+            ("", "measured", "objective", "", "how"),
+            [_figure(*one) for one in report.figures()],
+        ),
+        Section("Agreed scope", (100,), (), [(text,) for text in report.scope]),
+        Section("Time line", (14, 86), (), [(shown((e.unix_ms - began) / 1000), e.text) for e in report.timeline]),
+        Section(
+            "Proof", (10, 42, 48), (), [("passed" if c.holds else "failed", c.claim, c.evidence) for c in report.proof]
+        ),
+        Section(
+            "Trend",
+            (10, 24, 12, 15, 15),
+            ("drill", "began", "result", "RPO", "RTO"),
+            [
+                (p.job, format_time(p.began_unix_ms), p.result, shown(p.rpo_seconds), shown(p.rto_seconds))
+                for p in report.trend
+            ],
+            _bars(report),
+        ),
+        Section(
+            "Signature",
+            (14, 86),
+            (),
+            [
+                ("Ed25519 key", signer),
+                ("to check", "dwctl drill check FILE --signer KEY; `dwctl drill list` shows KEY"),
+            ],
+        ),
+    ]
+    title = f"Recovery drill {report.scenario}"
+    return Sheet(title=title, verdict=report.result, summary=_summary(report), sections=made)
+
+
+def _summary(report: Report) -> str:
+    """Says who had what done to which cluster."""
+    took = shown((report.ended_unix_ms - report.began_unix_ms) / 1000)
+    where = "the live cluster" if report.live else f"a scratch cluster, on node {report.runner} of cluster"
+    return (
+        f"Drill {report.job} was for {where} {report.cluster}. "
+        f"It was ordered by {report.asked_by}, began {format_time(report.began_unix_ms)} and took {took}."
+    )
+
+
+def _bars(report: Report) -> list[Bar]:
+    """Returns each RTO of the trend as a share of the longest."""
+    longest = max((one.rto_seconds or 0.0 for one in report.trend), default=0.0) or 1
+    return [Bar((one.rto_seconds or 0.0) / longest, one.result) for one in report.trend]
+
+
+def _figure(name: str, figure: Figure) -> tuple[str, ...]:
+    verdict = "" if figure.seconds is None else "met" if figure.met else "missed"
+    return name, shown(figure.seconds), shown(figure.objective_seconds), verdict, figure.basis

@@ -1,0 +1,71 @@
+"""Rehearses silent corruption on the devices of a scratch node."""
+
+from __future__ import annotations
+
+import asyncio
+import mmap
+from collections.abc import Iterable
+from pathlib import Path
+
+from dwd.base.units import KIB
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
+from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_recount
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import DAEMON_BYTES
+
+OBJECTS, DAMAGED = 12, 6
+_SAMPLE = slice(1_000, 1_032)
+
+
+class Corruption:
+    """Implements `Scenario`."""
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        del order
+        does = f"in a scratch node with 3 devices and test objects, a byte is flipped in each of {DAMAGED} fragments"
+        return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=2 * DAEMON_BYTES)
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        await drill.job.report(blocker="a scratch cluster")
+        await scratch.up("--nodes", "1", "--devices", "3")
+        await scratch.dwctl("bucket", "create", BUCKET, "--profile", "rs-2-1")
+        probes, bucket = Probes(drill, 256 * KIB), scratch.bucket(BUCKET)
+        victims = (await probes.write(bucket, OBJECTS))[:DAMAGED]
+        await drill.note(f"a scratch node holds {OBJECTS} objects as rs-2-1 on 3 devices")
+        drill.declare()
+        flipped = await asyncio.to_thread(_flip, scratch.root, [probes.body(one)[_SAMPLE] for one in victims])
+        await drill.note(f"{flipped} bytes were flipped in its volume files", then="a scrub")
+        await scratch.dwctl("scrub", "start", "--full-speed", "--yes")
+        found = sum(one["scrub"]["last_found"] for one in (await scratch.dwctl("device", "list"))["devices"])
+        drill.check("the scrub finds the damage", found == flipped == DAMAGED, f"{found} of {flipped} fragments")
+        await drill.note(f"a scrub found {found} bad fragments")
+
+        async def mended() -> set[str]:
+            ledger = await scratch.dwctl("heal", "list", "--state", "done")
+            return {one["key"] for one in ledger["repairs"] if one["decoded"]}
+
+        keys = await drill.until("repairs", mended, lambda keys: len(keys) >= found)
+        evidence = f"it lists repairs of the objects {', '.join(sorted(keys))}"
+        drill.check("the ledger names exactly what was damaged", keys == set(map(str, victims)), evidence)
+        await drill.note(f"the ledger lists {len(keys)} repairs", then="a recount")
+        check_recount(drill, await scratch.dwctl("cluster", "verify", "--pages"))
+        probes.take_rpo(await probes.prove(bucket, "every object is served"), newest=OBJECTS - 1)
+        drill.recovered("from the damage until every page was verified again; the scrub was started at once")
+        await drill.note("every page was checked, and every object read")
+
+
+def _flip(root: Path, samples: Iterable[bytes]) -> int:
+    """Flips the first byte of each sample where it is first found, and returns how many were."""
+    left, flipped = set(samples), 0
+    for volume in root.glob("n1/data/devices/*/volumes/*"):
+        if not volume.stat().st_size:
+            continue
+        with volume.open("r+b") as stream, mmap.mmap(stream.fileno(), 0) as mapped:
+            for sample in tuple(left):
+                if (at := mapped.find(sample)) >= 0:
+                    mapped[at] ^= 0xFF
+                    left.remove(sample)
+                    flipped += 1
+            mapped.flush()
+    return flipped

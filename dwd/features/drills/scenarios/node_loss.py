@@ -1,0 +1,87 @@
+"""Rehearses the loss of a node: killed in a scratch cluster, or emptied in the real one."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.units import KIB
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.core.report import shown
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
+from dwd.features.drills.injections import Injection, injections, run_child
+from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_recount, is_whole
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import DAEMON_BYTES
+from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.rows import NodeStanding
+
+OBJECTS = 16
+
+
+class KilledNode:
+    """Implements `Scenario`."""
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        del order
+        does = "in a scratch cluster of 3 nodes with test objects, one node is killed and its data rebuilt"
+        return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        await drill.job.report(blocker="a scratch cluster")
+        await scratch.up("--nodes", "3")
+        await scratch.dwctl("bucket", "create", BUCKET, "--profile", "replica-2")
+        probes, bucket = Probes(drill, 192 * KIB), scratch.bucket(BUCKET)
+        await probes.write(bucket, OBJECTS)
+        await drill.note(f"a scratch cluster of 3 nodes holds {OBJECTS} objects, in 2 copies each")
+        drill.declare()
+        await scratch.dev("kill", "n3")
+        await drill.note("scratch node n3 was killed with SIGKILL")
+        await probes.prove(bucket, "every object is served without the node")
+        await drill.note("the objects were read from the survivors")
+        await drill.until("the rebuild", partial(scratch.dwctl, "node", "remove", "n3", "--force", "--yes"))
+        await drill.note("n3 was given up by `node remove --force`, and its data rebuilt")
+        check_recount(drill, await drill.until("a recount", partial(scratch.dwctl, "cluster", "verify"), is_whole))
+        await drill.note(f"redundancy was recounted from the devices; exposure lasted at most {shown(drill.elapsed())}")
+        await probes.write(bucket)
+        probes.take_rpo(await probes.prove(bucket, "old and new objects are served afterwards"), newest=OBJECTS - 1)
+        drill.recovered("from the kill until redundancy was recounted, and reads and a write succeeded")
+
+
+class DrainedNode:
+    """Implements `Scenario`. The plan of the drain judges whether the cluster can spare the node."""
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        for row in self._parts.meta.view.topology().nodes:
+            if row.standing is not NodeStanding.ACTIVE:
+                message = f"node {row.name} is out of service already"
+                raise SafetyRefused("drill.tolerance", message, hint="undrain or remove it first")
+        try:
+            plan, _ = await self._parts.jobs().plan("node.drain", {"node": order.node}, force=False)
+        except SafetyRefused as error:
+            message = f"the cluster cannot spare {order.node}: {error.message}"
+            raise SafetyRefused("drill.tolerance", message, hint="add nodes, or leave out --node") from error
+        does = f"node {order.node} of THIS cluster is drained of votes and data, then taken back; its daemon runs on"
+        return DrillPlan(scope=(does, *plan.lines, *plan.warnings))
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        del scratch
+        parts, job = self._parts, drill.job
+        node = node_named(parts.meta.view.topology(), drill.order.node)
+        injection = Injection(job=job.id, what=f"node {node.name} is out of service", node=node.node)
+        await injections(parts).put(drill.report.job, injection, fence=job.fence)
+        await drill.note(f"the drain of node {node.name} of this cluster was ordered")
+        drill.declare()
+        await run_child(parts, job, "node.drain", {"node": node.name})
+        await drill.note(f"{node.name} holds no vote and no data")
+        tally = json.loads((await run_child(parts, job, "cluster.verify", {})).result)
+        check_recount(drill, tally)
+        drill.recovered("from the start of the drain until redundancy was recounted without the node")
+        if not tally["blocks_unreadable"]:
+            drill.lost(0, "the recount found no unreadable block")
+        await drill.note("redundancy was recounted from the devices")

@@ -1,0 +1,86 @@
+"""Objects of known content that a drill writes as a client. Their record stays in the runner's memory."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import aclosing
+from functools import partial
+
+from dwd.base.errors import NotFound
+from dwd.features.drills.core.ring import content
+from dwd.features.drills.drill_run import DrillRun
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.objects.bodies import GivenBody
+from dwd.objects.s3client.ports import RemoteBucket
+
+BUCKET = "dwd-drill"
+RPO_BASIS = "from the last write recovered without a gap to the newest acknowledged one"
+
+
+class Probes:
+    """`acknowledged[n]` is the time of object n, in Unix ms."""
+
+    def __init__(self, drill: DrillRun, size: int) -> None:
+        self._drill, self._size = drill, size
+        self._began = drill.parts.clock.unix_ms()
+        self.acknowledged: list[int] = []
+
+    def body(self, number: int) -> bytes:
+        return content(number, self._size)
+
+    async def write(self, bucket: RemoteBucket, count: int = 1) -> range:
+        """Writes more objects, each until it is taken, and returns their numbers."""
+        numbers = range(len(self.acknowledged), len(self.acknowledged) + count)
+        for number in numbers:
+            await self._drill.until("writes", partial(bucket.put, str(number), GivenBody(self.body(number))))
+            self.acknowledged.append(self._drill.parts.clock.unix_ms())
+        return numbers
+
+    async def missing(self, bucket: RemoteBucket) -> list[int]:
+        """Returns the objects that are absent. Wrong bytes fail the drill at any time."""
+        found = []
+        for number in range(len(self.acknowledged)):
+            body = await self._drill.until("reads", partial(fetch, bucket, str(number)), lambda _: True)
+            if body is None:
+                found.append(number)
+            elif body != self.body(number):
+                raise ValueError(f"object {number} was served with wrong bytes")
+        return found
+
+    async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
+        """Checks that every object is there, and returns those that are not."""
+        lost, count = await self.missing(bucket), len(self.acknowledged)
+        self._drill.check(claim, not lost, f"{count - len(lost)} of {count} objects read back, byte for byte")
+        return lost
+
+    def take_rpo(self, lost: Collection[int], *, newest: int) -> None:
+        """Takes the RPO. `newest` is the last object before the disaster."""
+        since = [self._began, *self.acknowledged][min(lost, default=newest + 1)]
+        self._drill.lost(self.acknowledged[newest] - since, RPO_BASIS)
+
+
+async def new_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
+    """Makes a bucket in a restored cluster, under a name that no client can have taken, and returns that."""
+    name = f"{BUCKET}-{drill.report.began_unix_ms}"
+    await scratch.dwctl("bucket", "create", name)
+    return name
+
+
+async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
+    """Returns a small object, or None where there is none."""
+    try:
+        reader = await bucket.open(key)
+    except NotFound:
+        return None
+    async with aclosing(reader.chunks()) as chunks:
+        return b"".join([bytes(chunk) async for chunk in chunks])
+
+
+def check_recount(drill: DrillRun, tally: Mapping[str, int]) -> None:
+    """Adds the result of the job `cluster.verify` to the proof."""
+    evidence = "{fragments_found} of {fragments_expected} fragments of {blocks_done} blocks found, {fragments_bad} bad"
+    drill.check("the devices hold every block with full redundancy", is_whole(tally), evidence.format_map(tally))
+
+
+def is_whole(tally: Mapping[str, int]) -> bool:
+    return not (tally["blocks_degraded"] or tally["blocks_unreadable"] or tally["blocks_unknown"])

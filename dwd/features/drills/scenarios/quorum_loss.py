@@ -1,0 +1,92 @@
+"""Rehearses `cluster recover` in its worst case: the one survivor is a voter that had fallen behind."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Any
+
+from dwd.base.units import KIB
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
+from dwd.features.drills.scenarios.probes import Probes, new_bucket
+from dwd.features.drills.scenarios.sources import restore_into, survey
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import DAEMON_BYTES
+from dwd.runtime.concurrency import for_each_concurrent
+
+SETTLED, LATE = 8, 3
+
+
+class QuorumLoss:
+    """Implements `Scenario`. Its objects are small enough to live in metadata."""
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        holds, repo, size = "it holds test objects only; --repo makes it a copy of this cluster", "", 0
+        if order.repo or order.policy:
+            repo, size = await survey(self._parts, order)
+            holds = f"it is a copy, restored from the newest backup in repository {repo}"
+        does = "in a scratch cluster of 3 nodes, 2 are killed and the last is recovered"
+        return DrillPlan(scope=(does, holds, UNTOUCHED), scratch_bytes=3 * (DAEMON_BYTES + size), repo=repo)
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        await drill.job.report(blocker="a scratch cluster")
+        if drill.order.repo:
+            await restore_into(drill, scratch, nodes=3)
+        else:
+            await scratch.up("--nodes", "3")
+        name = await new_bucket(drill, scratch)
+        probes, bucket = Probes(drill, KIB), scratch.bucket(name)
+        await probes.write(bucket, SETTLED)
+        before = await _objects(drill, scratch)
+        groups = (await drill.until("replication", partial(scratch.dwctl, "raft", "status"), _applied))["groups"]
+        await drill.note(f"all 3 nodes of a scratch cluster know {before} objects")
+        await scratch.dev("kill", "n1")
+        late = await probes.write(scratch.bucket(name, node=2), LATE)
+        await drill.note(f"scratch node n1 was killed, and the others took {LATE} more objects")
+        drill.declare()
+        await for_each_concurrent(("n2", "n3"), partial(scratch.dev, "kill"), at_once=2)
+        await drill.note("n2 and n3 were killed for good")
+        async with asyncio.TaskGroup() as tasks:
+            starting = tasks.create_task(scratch.dev("start", "n1"))  # it may wait for a quorum
+            plan = await drill.until("the recovery", partial(_recover, scratch))
+            starting.cancel()
+        await drill.note(f"n1 was started, and recovery plan {plan['hash']} applied")
+        await probes.write(bucket)
+        lost, after = await probes.missing(bucket), await _objects(drill, scratch)
+        shard = next(one for one in plan["groups"] if one["group"])
+        settled = next(one["commit_index"] for one in groups if one["group"])
+        drill.check(
+            "the losses that the plan named were all",
+            shard["losses_possible"] and shard["kept_index"] >= settled and set(lost) <= set(late),
+            f"it kept the log to entry {shard['kept_index']}; of {SETTLED} objects up to entry {settled}, "
+            f"{len(set(lost) - set(late))} are lost; of {LATE} later ones, {len(set(lost) & set(late))}",
+        )
+        expected = before + LATE + 1 - len(lost)
+        drill.check("the survivor knows every other object", after == expected, f"it counts {after} of {expected}")
+        drill.recovered("from the loss of the majority until the survivor had taken a small write and served reads")
+        probes.take_rpo(lost, newest=late[-1])
+        await drill.note("the survivor took a write, and the test objects were read")
+
+
+async def _recover(scratch: ScratchCluster) -> Any:
+    plan = await scratch.dwctl("cluster", "recover", "plan")
+    await scratch.dwctl("cluster", "recover", "apply", "--hash", plan["hash"], "--yes")
+    return plan
+
+
+async def _objects(drill: DrillRun, scratch: ScratchCluster) -> int:
+    status = partial(scratch.dwctl, "cluster", "status")
+    return int((await drill.until("a count", status, lambda found: found["usage"]["objects"]))["usage"]["objects"])
+
+
+def _applied(status: Any) -> bool:
+    return all(
+        member["own"] and member["own"]["applied_index"] >= group["commit_index"]
+        for group in status["groups"]
+        for member in group["members"]
+    )

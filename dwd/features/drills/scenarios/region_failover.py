@@ -1,0 +1,163 @@
+"""Rehearses the loss of a region: cut off in a scratch federation, or left in good order in the real one."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.units import KIB
+from dwd.features.backup.context import DrContext
+from dwd.features.drills.canaries import Canaries
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
+from dwd.features.drills.injections import Injection, injections, run_child
+from dwd.features.drills.scenarios.client import Balancer, Client, meanwhile
+from dwd.features.drills.scenarios.probes import BUCKET, Probes
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import DAEMON_BYTES
+from dwd.objects.bodies import GivenBody
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.core.health_matrix import Health
+
+SENT, UNSENT = 6, 3
+_REGIONS = ("east", "west")
+_FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason", "drill")
+
+
+class CutRegion:
+    """Implements `Scenario`."""
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        del order
+        does = "in a scratch federation of 2 regions and a witness, one region is cut off, failed over and failed back"
+        return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        await drill.job.report(blocker="a scratch federation")
+        await scratch.up("--regions", "east,west,witness", "--witness", "witness", "--nodes", "1")
+        await scratch.dwctl("bucket", "create", BUCKET, region="east")
+        east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
+        probes, in_west = Probes(drill, 32 * KIB), partial(scratch.dwctl, region="west")
+        await probes.write(east, SENT)
+        await drill.until("replication", partial(probes.missing, west), lambda lost: not lost)
+        await drill.note(f"{SENT} objects were written in the scratch region east, and reached west")
+        await scratch.dev("link", "cut", "east", "west", "--reset")
+        unsent = await probes.write(east, UNSENT)
+        await drill.note(f"the link between east and west was cut, and east took {UNSENT} more")
+        await drill.until("east's report through the witness", partial(in_west, "region", "health"), _knows_lag)
+        balancer = Balancer(_REGIONS, scratch.passes)
+
+        async def write() -> str:
+            region = balancer.choose()
+            await (east if region == "east" else west).put("client", GivenBody(probes.body(0)))
+            return region
+
+        client = Client(drill.parts.clock, write)
+        async with meanwhile(balancer.run(), client.run()):
+            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            lost = await self._lose_east(drill, scratch, probes, unsent)
+            await drill.until("a client's write in west", partial(client.is_served_by, "west"))
+            await drill.note("the load balancer has sent the client to west")
+            await self._fail_back(drill, scratch, probes, len(lost))
+            await drill.until("a client's write in east", partial(client.is_served_by, "east"))
+            _take_gap(
+                drill, client, "a client behind a balancer that follows /health/region, until it was back in east"
+            )
+        await drill.note("east has its clients back")
+
+    async def _lose_east(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, unsent: range) -> list[int]:
+        """Returns the objects that west lacks. East is frozen, so that its clients lose it too."""
+        west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
+        drill.declare()
+        await scratch.dev("link", "cut", "east", "--reset")
+        await scratch.dev("pause", "east")
+        await drill.note("all links of east were cut, and it answers no client")
+        await drill.until("the failover", partial(in_west, *_FENCE, "--yes"))
+        await probes.write(west)
+        lost = await probes.missing(west)
+        evidence = f"{SENT + UNSENT + 1 - len(lost)} objects read back in west, {len(lost)} missing"
+        drill.check("west takes writes, and lacks only what east took after the cut", lost == list(unsent), evidence)
+        drill.recovered("from the loss until the other region served writes and reads; nobody waited to decide")
+        probes.take_rpo(lost, newest=unsent[-1])
+        await drill.note("east was fenced, and west took a write")
+        return lost
+
+    async def _fail_back(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, lost: int) -> None:
+        east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
+        in_west = partial(scratch.dwctl, region="west")
+        await scratch.dev("resume", "east")
+        await scratch.dev("link", "heal")
+        await drill.note("the links were healed")
+        estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
+        evidence = f"at least {estimate} changes were said to be at risk; {lost} objects were missing"
+        drill.check("the estimate warned of the loss", estimate > 0, evidence)
+        await drill.until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
+        await probes.prove(west, "the missing objects reach west once east returns")
+        await probes.write(east)
+        await probes.prove(east, "after the failback east takes writes and has every object")
+
+
+class PlannedMove:
+    """Implements `Scenario`. It runs in the region that takes the clients, where it can see writes being accepted."""
+
+    def __init__(self, parts: DrContext, failover: FailoverContext) -> None:
+        self._parts, self._failover = parts, failover
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        matrix = await self._failover.matrix()
+        own = matrix.federation.own.name
+        if order.region == own:
+            raise SafetyRefused("drill.own_region", f"this is {own}", hint="run it in the region that takes over")
+        for region in matrix.federation.charter.members():
+            health, evidence = matrix.health(region)
+            if health is not Health.HEALTHY or region.successor:
+                message = f"region {region.name}: {'; '.join(evidence) or 'it is failed over already'}"
+                raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
+        if not (await Canaries(self._parts).notes()).every_seconds:
+            raise SafetyRefused("drill.no_canaries", "canaries are off", hint="run `dwctl drill canary on` first")
+        plan, _ = await self._parts.jobs().plan("region.failover", {"region": order.region, "to": own}, force=False)
+        does = f"the REAL clients of {order.region} are moved to {own} by a planned failover, and back"
+        return DrillPlan(scope=(does, *plan.lines, f"for the failback {own} holds writes likewise"))
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        del scratch
+        own, canaries = (await self._failover.matrix()).federation.own.name, Canaries(self._parts)
+
+        async def write() -> str:
+            await canaries.put(f"{self._parts.cluster}/client", b"")
+            return own
+
+        client = Client(self._parts.clock, write)
+        async with meanwhile(client.run()):
+            await self._move(drill, own)
+            await drill.until(f"a client's write in {own}", partial(client.is_served_by, own))
+            _take_gap(drill, client, f"a client that stays in {own}; the clients of {drill.order.region} were not seen")
+
+    async def _move(self, drill: DrillRun, own: str) -> None:
+        parts, job, region, canaries = self._parts, drill.job, drill.order.region, Canaries(self._parts)
+        injection = Injection(job=job.id, what=f"the clients of {region} are moved", region=region)
+        await injections(parts).put(drill.report.job, injection, fence=job.fence)
+        await drill.note(f"a planned failover of the real region {region} to {own} was ordered")
+        drill.declare()
+        moved = await run_child(parts, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
+        await drill.note(moved.result)
+        await canaries.write(notes := await canaries.notes())
+        drill.check("the other region takes writes", True, f"{own} acknowledged canary {notes.count}")
+        drill.recovered("from the order until the switch was in force and a canary was acknowledged")
+        drill.lost(0, "the failover switches only when the source reports nothing unsent; no object was compared")
+        back = await run_child(parts, job, "region.failback", {"region": region, "reason": "drill"})
+        home = not (await self._failover.charter()).named(region).successor
+        drill.check("the region has its clients back", home, back.result)
+        await drill.note(f"{region} was failed back")
+
+
+def _take_gap(drill: DrillRun, client: Client, who: str) -> None:
+    tally = f"{client.failures} of {client.writes} writes failed"
+    drill.stalled(client.gap_seconds, f"the longest time without an acknowledged write at {who}; {tally}")
+
+
+def _knows_lag(health: Any) -> bool:
+    """Returns whether west has a report in which east no longer reaches it, and is ahead."""
+    seen = (one for region in health["regions"] if region["name"] == "west" for one in region["observations"])
+    return any(one["by"] == "east" and one["round_trip_seconds"] is None and one["lag_seconds"] for one in seen)

@@ -1,0 +1,92 @@
+"""Rehearses the loss of the whole cluster: full-restore, point-in-time and key-loss."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict, PermissionDenied
+from dwd.base.ids import stamp_ms
+from dwd.base.units import KIB
+from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.repository.identities import Identity, parse_identity
+from dwd.features.backup.restore.core.spec import parse_at
+from dwd.features.drills import canaries
+from dwd.features.drills.core.ring import SLOTS, read_ring
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
+from dwd.features.drills.escrow import borrow
+from dwd.features.drills.scenarios.probes import Probes, fetch, new_bucket
+from dwd.features.drills.scenarios.sources import POINT_IN_TIME, restore_into, survey
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.features.drills.scratch.directory import DAEMON_BYTES
+from dwd.objects.s3client.ports import RemoteBucket
+
+KEY_LOSS = "key-loss"
+
+
+class Restore:
+    """Implements `Scenario`."""
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+
+    async def outline(self, order: DrillSpec) -> DrillPlan:
+        repo, size = await survey(self._parts, order)
+        what, key = "the newest backup", "the key that this cluster keeps"
+        if order.scenario == KEY_LOSS:
+            key = "an escrow identity alone"
+        elif order.scenario == POINT_IN_TIME:
+            what = f"the state of {order.at}" if parse_at(order.at) else "the newest archived state"
+            if not (await canaries.Canaries(self._parts).notes()).count:
+                hint = "run `dwctl drill canary on`, and let some be archived"
+                raise Conflict("drill.no_canaries", "there is no canary to judge a point in time by", hint=hint)
+        does = f"{what} in repository {repo} is restored into a scratch node, with {key}"
+        scope = (does, f"the repository is only read, and {UNTOUCHED}")
+        return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)
+
+    async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        drill.declare()
+        asked = parse_at(drill.order.at)
+        disaster_ms = stamp_ms(asked) if asked else self._parts.clock.unix_ms()
+        identity = await self._escrow(drill) if drill.order.scenario == KEY_LOSS else None
+        source = await restore_into(drill, scratch, identity=identity)
+        own = source.manifest.scope if source.manifest.cluster == self._parts.cluster else None
+        restored = scratch.bucket(canaries.BUCKET)
+        await judge_canaries(drill, restored, own, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
+        name = await new_bucket(drill, scratch)
+        probes, bucket = Probes(drill, 32 * KIB), scratch.bucket(name)
+        await probes.write(bucket)
+        await probes.prove(bucket, "the restored cluster takes writes")
+        drill.recovered("from the start until a new node was restored, proven, and had taken a write")
+        await drill.note("it served S3 reads and a write")
+
+    async def _escrow(self, drill: DrillRun) -> Identity:
+        identity = parse_identity((await borrow(drill)).decode(errors="replace"))
+        recipients = (await open_named(self._parts, drill.order.repo)).config.recipients
+        if not any(one.escrow and one.recipient == identity.recipient for one in recipients):
+            raise PermissionDenied("drill.not_escrow", f"{identity.recipient} is no escrow recipient of the repository")
+        await drill.note(f"an operator gave the escrow identity of {identity.recipient}")
+        return identity
+
+
+async def judge_canaries(
+    drill: DrillRun, restored: RemoteBucket, scope: Scope | None, *, restored_ms: int, disaster_ms: int
+) -> None:
+    """Holds restored canaries against the notes, and takes the RPO. `scope` is None for another cluster's backup."""
+    record = canaries.Canaries(drill.parts)
+    drill.lost(
+        disaster_ms - restored_ms, "the age of the restored state by its own stamp, without an independent record"
+    )
+    due = await record.newest_before(restored_ms) if scope and scope.covers(canaries.BUCKET, "") else None
+    claim = "the canaries are as the independent record has them at that moment"
+    if due is None:
+        if drill.order.scenario == POINT_IN_TIME:
+            drill.check(claim, False, f"none is noted before it, or the policy leaves out {canaries.BUCKET}")
+        return
+    newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
+    evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"
+    drill.check(claim, not wrong and newest - due[0] in {0, 1}, evidence)  # the next may have been under way
+    last, recovered_ms = await record.newest_before(disaster_ms), await record.acknowledged(newest)
+    if last and recovered_ms and disaster_ms - last[1] <= canaries.LATE_MS:  # rare or stopped canaries hide a loss
+        basis = f"from canary {newest}, the newest restored, to {last[0]}, the last acknowledged before the disaster"
+        drill.lost(last[1] - recovered_ms, basis)

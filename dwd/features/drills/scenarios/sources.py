@@ -1,0 +1,134 @@
+"""Chooses what a drill restores, and restores it into a scratch cluster as an operator would."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.units import KIB, format_bytes
+from dwd.features.backup.catalogue.entries import policies, repos, runs
+from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.core.values import Manifest
+from dwd.features.backup.repository.identities import Identity
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.restore.core.spec import parse_at, time_of
+from dwd.features.drills.core.spec import DrillSpec
+from dwd.features.drills.drill_run import DrillRun
+from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.runtime import portable
+from dwd.runtime.private_files import write_private
+
+POINT_IN_TIME = "point-in-time"
+VERSION_BYTES = 4 * KIB
+"""This is the room allowed for the metadata of one version."""
+_WRONG_WISHES = frozenset({"repository.no_such_backup", "repository.not_covered", "restore.arguments"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Source:
+    """The state at `stamp`: a backup, and the archive behind its cut."""
+
+    manifest: Manifest
+    stamp: Stamp
+
+
+async def survey(parts: DrContext, order: DrillSpec) -> tuple[str, int]:
+    """Returns the repository, and the bytes that one copy needs. Raises NotFound, InvalidArgument.
+
+    A repository that is damaged or out of reach is no reason to refuse. The drill is to fail, and report it.
+    """
+    names = [order.repo] if order.repo else [kept.name async for kept in repos(parts).each()]
+    if len(names) != 1:
+        hint = "name one with --repo" if names else "add one with `dwctl backup repo add`"
+        raise InvalidArgument("drill.repository", f"there are {len(names)} repositories", hint=hint)
+    repo = await require_repo(parts, names[0])
+    if order.scenario == POINT_IN_TIME and not order.at and not repo.value.read_only:
+        fitting = [kept.value async for kept in policies(parts).each() if order.policy in {"", kept.name}]
+        if not any(one.continuous and one.repo == repo.name for one in fitting):
+            hint = "see --continuous of `dwctl backup policy set`"
+            raise InvalidArgument("drill.not_continuous", f"no such policy archives to {repo.name}", hint=hint)
+    try:
+        manifest = (await source_of(parts, repo.name, order)).manifest
+    except DwError as error:
+        if error.code in _WRONG_WISHES:
+            raise
+        return repo.name, 0
+    return repo.name, manifest.object_bytes + manifest.versions * VERSION_BYTES
+
+
+async def source_of(parts: DrContext, repo: str, order: DrillSpec) -> Source:
+    """Prefers a backup of the whole cluster. Raises DwError also where control knows a newer one that is gone."""
+    reader = Reader(await open_named(parts, repo))
+    if (stamp := parse_at(order.at)) is not None:
+        return Source(manifest=(await reader.view_at(stamp, policy=order.policy)).manifest, stamp=stamp)
+    if order.scenario == POINT_IN_TIME:
+        manifest, reach = await reader.latest(policy=order.policy)
+        whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time names all of its millisecond
+        return Source(manifest=manifest, stamp=max(manifest.cut, whole_ms))
+    taken = {kept.value.policy: kept.value.backup async for kept in runs(parts, repo).each()}
+    manifests = await reader.manifests(order.policy)
+    for policy, number in taken.items():
+        if order.policy in {"", policy} and not any(one.policy == policy and one.number >= number for one in manifests):
+            message = f"backup b{number}, the newest of policy {policy}, is missing or damaged"
+            raise DwError("drill.backup_lost", message, hint=f"run `dwctl backup verify {repo}`")
+    if not manifests:
+        raise NotFound("repository.no_such_backup", f"{repo} holds no such backup", hint="run `dwctl backup run` first")
+    newest = max(manifests, key=lambda one: (not one.scope.bucket, one.cut))
+    return Source(manifest=newest, stamp=newest.cut)
+
+
+async def restore_into(
+    drill: DrillRun, scratch: ScratchCluster, *, nodes: int = 1, identity: Identity | None = None
+) -> Source:
+    """Restores, and adds the proof. Without `identity` the cluster's own copy of the repository's key is used."""
+    parts, name = drill.parts, drill.order.repo
+    source, repo = await source_of(parts, name, drill.order), await require_repo(parts, name)
+    manifest, replays = source.manifest, source.stamp > source.manifest.cut
+    scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
+    chosen = f"backup {manifest.id} of {scope}{', with the archive behind it,' if replays else ''}"
+    await drill.note(f"{chosen} was chosen: the state of {time_of(source.stamp)}", then="the restore")
+    which = (
+        (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
+    )
+    location, variables = await _way_to(parts, repo.value.location, scratch.root.parent)
+    with os.fdopen(portable.memory_file("identity"), "wb", buffering=0) as memory:  # the identity touches no disk
+        memory.write((identity or Identity(secret=repos(parts).secret(repo))).text().encode())
+        key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
+        await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
+    proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
+    left_out = f"; {proof['left_out']:,} conflict records are not restored" if proof["left_out"] else ""
+    drill.check(
+        "every version reads back from the devices with its saved checksum",
+        not (proof["spared"] or proof["kept"])
+        and (replays or proof["proven"] + proof["left_out"] == manifest.versions),
+        f"{proof['proven']:,} versions, {format_bytes(proof['proven_bytes'])}{left_out}",
+    )
+    if not left_out:
+        whose, root = ("archive's", proof["saved_root"]) if replays else ("manifest's", manifest.content_root)
+        drill.check(f"the restored content root is the {whose}", proof["restored_root"] == root, proof["restored_root"])
+    await drill.note("; ".join(("a new scratch cluster was restored and read back", *notes)))
+    return source
+
+
+async def _way_to(parts: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
+    """Returns a location and an environment by which a process without a cluster reaches the repository."""
+    if location.startswith("/"):
+        return location, {}
+    remote, _, path = location.partition(":")
+    row = parts.remotes.row(remote)
+    keys, bundle = await parts.remotes.credentials(row).keys(), folder / "authority.pem"
+    await asyncio.to_thread(write_private, bundle, row.authority)
+    return f"s3://{path}", {
+        "AWS_ACCESS_KEY_ID": keys.access_key,
+        "AWS_SECRET_ACCESS_KEY": keys.secret_key,
+        "AWS_SESSION_TOKEN": keys.session_token,
+        "AWS_ENDPOINT_URL": row.endpoint,
+        "AWS_ENDPOINT_URL_S3": row.endpoint,
+        "AWS_REGION": row.region,
+        "AWS_CA_BUNDLE": str(bundle) if row.authority else "",
+    }

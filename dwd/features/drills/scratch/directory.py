@@ -1,0 +1,120 @@
+"""Provides a scratch directory in which dwctl may start daemons. A reaper process cleans it up.
+
+Invariant: the reaper starts before any other process. The owner and the reaper share a lock on the directory, so an
+unlocked directory is abandoned.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from dwd.base.errors import DwError, SafetyRefused
+from dwd.base.units import MIB, format_bytes
+from dwd.features.drills.scratch import reaper
+from dwd.runtime import portable
+from dwd.runtime.processes import ended
+
+CLEAR_SECONDS = 30.0
+DAEMON_BYTES = 256 * MIB
+KEPT_FREE_SHARE = 0.07
+"""This is more than the default reserve of devices, below which a node on the same disk refuses writes."""
+_CLIENT = "dwctl"
+"""It is started as a process, and never imported from here."""
+_PREFIX = "drill-"
+_OWN_VARIABLES = ("DWD_", "DWCTL_CLUSTER", "NOTIFY_SOCKET", "WATCHDOG_", "OTEL_")
+
+
+class ScratchDirectory:
+    """The directory of one drill. Its owner calls `beat` every few seconds."""
+
+    def __init__(self, root: Path, pipe: int) -> None:
+        self.root, self._pipe = root, pipe
+
+    def beat(self) -> None:
+        """Sends the reaper a heartbeat."""
+        with suppress(OSError):
+            os.write(self._pipe, b".")
+
+    async def dwctl(self, *words: str, variables: Mapping[str, str] | None = None) -> Any:
+        """Runs dwctl and returns its JSON output. Raises DwError with its error message if there is none."""
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
+        own = {reaper.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
+        with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:
+            env = {**inherited, **own, **(variables or {})}
+            streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": errors}
+            child = _python(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
+            try:
+                await ended(child)
+            finally:
+                child.kill()
+            out.seek(0)
+            errors.seek(0)
+            said, complaint = out.read(), errors.read().decode(errors="replace").strip().rpartition("\n")[2]
+        if said and not (child.returncode and complaint):
+            return json.loads(said)
+        with suppress(ValueError, KeyError, TypeError):
+            complaint = json.loads(complaint)["error"]["message"]
+        raise DwError("drill.scratch", f"`dwctl {' '.join(words[:2])}` ended with {child.returncode}: {complaint}")
+
+
+@asynccontextmanager
+async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
+    """Yields a new directory below `scratch`. Nothing in it outlives the block, or this process."""
+    root = _made(scratch)
+    watcher = None
+    try:
+        with ExitStack() as descriptors:
+            lock, (heard, told) = os.open(root, os.O_RDONLY), os.pipe()
+            for one in (lock, heard, told):
+                descriptors.callback(os.close, one)
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            os.set_blocking(told, False)
+            watcher = _python(reaper.__name__, str(root), stdin=heard, pass_fds=(lock,))
+            yield ScratchDirectory(root, told)
+    finally:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(CLEAR_SECONDS):
+                if watcher is None or await ended(watcher):
+                    await asyncio.to_thread(reaper.clear, root)
+
+
+def left_over(scratch: Path) -> list[Path]:
+    """Returns the directories whose owner and reaper are both gone, as after a power loss."""
+    found = []
+    for root in scratch.glob(f"{_PREFIX}*"):
+        with suppress(OSError), ExitStack() as descriptors:
+            descriptors.callback(os.close, lock := os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW))
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            found.append(root.resolve())
+    return found
+
+
+def require_space(scratch: Path, needed_bytes: int) -> None:
+    """Raises SafetyRefused if this many bytes would fill the node's disk."""
+    usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
+    spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
+    if spare < needed_bytes:
+        message = f"{scratch} lacks {format_bytes(needed_bytes - spare)} for the scratch cluster"
+        raise SafetyRefused("drill.no_room", message, hint="free some space, or mount a larger disk there")
+
+
+def _made(scratch: Path) -> Path:
+    scratch.mkdir(parents=True, exist_ok=True)
+    return Path(tempfile.mkdtemp(prefix=_PREFIX, dir=scratch)).resolve()
+
+
+def _python(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]:
+    """Starts a module of this installation. The event loop's API would fork the daemon while gRPC's threads run."""
+    command = [sys.executable, "-m", module, *words]
+    return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell reads the words

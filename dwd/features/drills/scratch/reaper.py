@@ -1,0 +1,58 @@
+"""Runs as a process that removes a scratch directory once its owner has finished, died or frozen.
+
+The owner writes heartbeats to the reaper's standard input. The kernel closes that pipe however the owner exits. A
+process belongs to the directory if its working directory is below it and its environment has MARK.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import shutil
+import signal
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+MARK = "DRILL_SCRATCH"
+SILENT_SECONDS_MAX = 60.0
+ROUNDS_MAX = 200
+ROUND_SECONDS = 0.05
+
+
+def clear(directory: Path) -> None:
+    """Kills the directory's processes, and removes it."""
+    quiet = 0
+    for _ in range(ROUNDS_MAX):
+        found = processes_in(directory)
+        quiet = 0 if found else quiet + 1
+        if quiet > 1:  # one look misses a process that is just being started
+            break
+        for pid in found:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        time.sleep(ROUND_SECONDS)
+    shutil.rmtree(directory, ignore_errors=True)
+
+
+def processes_in(directory: Path) -> list[int]:
+    """Returns the directory's processes, even if the directory has been deleted."""
+    mark, found = os.fsencode(f"{MARK}={directory}"), []
+    for entry in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # it has ended, or is another user's
+            inside = str((entry / "cwd").readlink()).startswith(str(directory))
+            if inside and mark in (entry / "environ").read_bytes().split(b"\0"):
+                found.append(int(entry.name))
+    return found
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    while select.select([0], [], [], SILENT_SECONDS_MAX)[0] and os.read(0, 4_096):
+        continue
+    clear(Path(sys.argv[1]))
+
+
+if __name__ == "__main__":
+    main()

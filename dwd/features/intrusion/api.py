@@ -1,0 +1,158 @@
+"""The Monitor service: messages in, messages out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import DwError
+from dwd.base.formats.audit.records import Record
+from dwd.base.units import DAY_SECONDS
+from dwd.features.intrusion import operations
+from dwd.features.intrusion.core.detectors import TABLE
+from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts
+from dwd.features.intrusion.rpc.reports import decode_report
+from dwd.meta.core.control.lookup import node_name
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import monitor_pb2 as pb
+from dwd.pb.admin.v1 import monitor_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+EVENTS_DEFAULT = 100
+EVENTS_MAX = 1_000
+
+
+class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        monitor_pb2_grpc.add_MonitorServicer_to_server(self, server)
+
+    async def GetSecurityStatus(self, request: pb.GetSecurityStatusRequest, context: Context) -> pb.SecurityStatus:
+        monitor = self._context.monitor
+        policy, leader = monitor.policy, monitor.leader()
+        status = pb.SecurityStatus(
+            watching=monitor.intrusion.watching,
+            judge=node_name(self._context.meta.view.topology(), leader) if leader else "",
+            detectors=(
+                pb.DetectorSetting(
+                    name=detector,
+                    counts=row.counts,
+                    limit=policy.limits.get(detector, 0),
+                    seconds=row.seconds,
+                    answer=policy.answers[detector],
+                )
+                for detector, row in TABLE.items()
+            ),
+            lockouts=len(self._in_force()),
+            allowances=len(self._allowances()),
+        )
+        if not policy.watching:
+            status.why_not = "the setting security.monitor is off"
+        elif not status.watching:
+            status.why_not = "some node runs a release that has no monitor"
+        else:
+            try:
+                status.failing.extend(_failing(await monitor.failing(ask=True)))
+            except DwError as error:
+                status.why_not = error.message
+        return status
+
+    async def ListSecurityEvents(
+        self, request: pb.ListSecurityEventsRequest, context: Context
+    ) -> pb.ListSecurityEventsReply:
+        records, more = await self._context.monitor.findings.recorded(
+            since_ms=max(0, self._context.clock.unix_ms() - 1000 * (request.seconds or DAY_SECONDS)),
+            detector=operations.detector_named(request.detector) if request.detector else None,
+            limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),
+        )
+        return pb.ListSecurityEventsReply(events=map(_event, records), more=more)
+
+    async def ListLockouts(self, request: pb.ListLockoutsRequest, context: Context) -> pb.LockoutsReply:
+        return self._lockouts(self._in_force())
+
+    async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.LockoutsReply:
+        store, now_ms = self._context.monitor.store, self._context.clock.unix_ms()
+        return self._lockouts(await operations.unlock(store, request.target, now_ms))
+
+    async def ListAllowances(self, request: pb.ListAllowancesRequest, context: Context) -> pb.ListAllowancesReply:
+        return pb.ListAllowancesReply(allowances=map(_allowance, self._allowances()))
+
+    async def AddAllowance(self, request: pb.AddAllowanceRequest, context: Context) -> pb.Allowance:
+        now_ms = self._context.clock.unix_ms()
+        made = await operations.allow(
+            self._context.monitor.store,
+            request.target,
+            detectors=request.detectors,
+            until_ms=request.seconds and now_ms + 1000 * request.seconds,
+            comment=request.comment,
+            author=str(peer_of(context)),
+            now_ms=now_ms,
+        )
+        return _allowance(made)
+
+    async def RemoveAllowance(self, request: pb.RemoveAllowanceRequest, context: Context) -> pb.Allowance:
+        return _allowance(await operations.disallow(self._context.monitor.store, request.target))
+
+    async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
+        self._context.monitor.receive(decode_report(request))
+        return pb.ReportRequestsReply()
+
+    async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
+        return pb.TellFailingReply(failing=_failing(await self._context.monitor.failing(ask=False)))
+
+    def _in_force(self) -> list[Lockout]:
+        return Lockouts(self._context.monitor.store.lockouts()).in_force(self._context.clock.unix_ms())
+
+    def _allowances(self) -> list[Allowance]:
+        return [one for one in self._context.monitor.store.allowances() if one.holds(self._context.clock.unix_ms())]
+
+    def _lockouts(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
+        messages = map(_lockout, sorted(lockouts, key=lambda one: one.since_ms))
+        return pb.LockoutsReply(lockouts=messages, now_unix_ms=self._context.clock.unix_ms())
+
+
+def _failing(counts: Iterable[tuple[str, int]]) -> list[pb.FailingAddress]:
+    return [pb.FailingAddress(address=address, failures=failures) for address, failures in counts]
+
+
+def _event(record: Record) -> pb.SecurityEvent:
+    act = record.act
+    return pb.SecurityEvent(
+        sequence=record.sequence,
+        unix_ms=act.at_ms,
+        detector=act.code,
+        subject=act.target,
+        seen=act.detail,
+        answer=act.after.partition(" ")[0],
+        account=act.user,
+        credential=act.credential,
+        address=act.address,
+        bucket=act.bucket,
+    )
+
+
+def _lockout(one: Lockout) -> pb.Lockout:
+    return pb.Lockout(
+        account=one.subject.who,
+        credential=one.subject.credential,
+        place=one.subject.place,
+        answer=one.answer,
+        detector=one.detector,
+        since_unix_ms=one.since_ms,
+        until_unix_ms=one.until_ms,
+        strikes=one.strikes,
+    )
+
+
+def _allowance(one: Allowance) -> pb.Allowance:
+    return pb.Allowance(
+        target=one.target, detectors=one.detectors, until_unix_ms=one.until_ms, comment=one.comment, author=one.author
+    )

@@ -1,0 +1,98 @@
+"""The detectors of failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
+
+Invariant: unless `security.lock_familiar` is on, no failure causes a lockout that applies to a known network.
+Source: Microsoft Entra, "smart lockout", for treating known networks separately.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+from dwd.base.units import HOUR_SECONDS
+from dwd.base.work import Work
+from dwd.features.intrusion.core.activity import Failures
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.detections import Round, within
+from dwd.features.intrusion.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, Detector
+from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Subject
+from dwd.features.intrusion.core.windows import Counts, Members
+
+_DIFFERENT = {
+    Detector.SPRAYING: "different keys were tried with wrong secrets",
+    Detector.ENUMERATION: "unknown keys were tried",
+    Detector.DISTRIBUTED: "addresses failed to sign in",
+}
+
+
+class SignInDetectors:
+    """The sliding windows of these detectors. A detection clears the window that it came from."""
+
+    def __init__(self) -> None:
+        self.by_address = Counts(HOUR_SECONDS)
+        """All failures, for operators to look at."""
+        self._wrong = Counts(TABLE[Detector.BRUTE_FORCE].seconds)
+        self._different = {detector: Members(TABLE[detector].seconds) for detector in _DIFFERENT}
+
+    def judge(self, round_: Round, failures: Failures) -> Work[None]:
+        address = failures.address
+        _ = self.by_address.add(address, failures.count, round_.now_ms)
+        for claimed, count in failures.keys.items():
+            if (credential := round_.directory.credential(claimed)) is not None:
+                self._wrong_secret(round_, Subject(who=credential.who, credential=claimed, place=address), count)
+                yield
+        for unknown in failures.unknown:
+            self._tried(round_, Detector.ENUMERATION, Subject(place=address), unknown)
+        if failures.unknown:
+            self._stranger(round_, Subject(place=address))
+        yield
+
+    def _wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
+        address, network = cidrs_of(caller.place)
+        familiar = round_.familiar(caller.who).knows(network, round_.now_ms)
+        locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
+        if round_.watches(Detector.BRUTE_FORCE, caller) and not locked:
+            limit = round_.policy.limits[Detector.BRUTE_FORCE]
+            if familiar and not round_.policy.lock_familiar:
+                spared = "the account is familiar with this network"
+                self._count(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
+            else:
+                blocked = not familiar and any(round_.lockouts.find("", at, round_.now_ms) for at in (address, network))
+                self._count(round_, caller, address, count, 1 if blocked else limit)
+                # One loud address must not bring a lockout on its neighbours.
+                self._count(round_, caller, network, min(count, limit), limit * WIDER)
+        if not familiar:
+            self._tried(round_, Detector.SPRAYING, caller, caller.credential)
+            self._stranger(round_, caller)
+
+    def _count(self, round_: Round, caller: Subject, place: str, count: int, limit: int, spared: str = "") -> None:
+        subject = Subject(who=caller.who, credential=caller.credential, place=place)
+        total = self._wrong.add(subject.name, count, round_.now_ms)
+        if total >= limit:
+            self._wrong.forget(subject.name)
+            text = f"{total:,} sign-ins failed {within(Detector.BRUTE_FORCE)}"
+            text = text if limit > 1 else "a sign-in failed at a blocked address"
+            round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
+
+    def _tried(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
+        """Counts one more key that an address has tried. Once it is blocked, it counts no more against its network."""
+        address, network = cidrs_of(caller.place)
+        if round_.watches(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
+            self._meet(round_, detector, Subject(place=address), key, caller.place)
+            self._meet(round_, detector, Subject(place=network), key, caller.place, WIDER)
+
+    def _stranger(self, round_: Round, caller: Subject) -> None:
+        """Counts one more failing address, both for this key and overall."""
+        if round_.watches(Detector.DISTRIBUTED, caller):
+            if caller.credential:
+                key = Subject(who=caller.who, credential=caller.credential, place=UNFAMILIAR)
+                self._meet(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)
+            self._meet(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
+
+    def _meet(
+        self, round_: Round, detector: Detector, subject: Subject, member: Hashable, address: str, times: int = 1
+    ) -> None:
+        window = self._different[detector]
+        total = window.add(subject.name, member, round_.now_ms)
+        if total >= round_.policy.limits[detector] * times:
+            window.forget(subject.name)
+            round_.report(detector, subject, f"{total:,} {_DIFFERENT[detector]} {within(detector)}", address=address)

@@ -1,0 +1,117 @@
+"""One round of analysis: its inputs, and the choice of an action for each detection.
+
+Invariant: no action locks out the last administrator, or a caller without a key or token.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from dwd.base.units import format_duration
+from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
+from dwd.features.intrusion.core.directory import Directory
+from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.features.intrusion.core.settings import Policy
+
+CHANGES_MAX = 50
+"""A round changes about this many lockouts, and as many accounts' networks. A continuing attack is detected again."""
+_BLOCKING = frozenset({Detector.SPRAYING, Detector.ENUMERATION})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Detection:
+    """A suspected attack. `answer` is the action taken: NOTE, ALERT, SLOW or LOCK. The last two have a lockout."""
+
+    detector: Detector
+    subject: Subject
+    text: str
+    answer: Action
+    address: str = ""
+    bucket: str = ""
+    lockout: Lockout | None = None
+
+
+class Round:
+    """Collects detections (`findings`), changes to `lockouts`, and the networks that accounts have `learnt`."""
+
+    def __init__(
+        self, *, now_ms: int, policy: Policy, directory: Directory, lockouts: Lockouts, allowances: Sequence[Allowance]
+    ) -> None:
+        self.now_ms, self.policy, self.directory, self.lockouts = now_ms, policy, directory, lockouts
+        self._allowances = allowances
+        self.findings: list[Detection] = []
+        self.learnt: dict[str, KnownNetworks] = {}
+
+    def familiar(self, who: str) -> KnownNetworks:
+        return self.learnt.get(who) or self.directory.familiar(who)
+
+    def watches(self, detector: Detector, caller: Subject) -> bool:
+        """Returns whether the detector counts what this caller does."""
+        return self.policy.answers[detector] is not Action.OFF and not is_allowed(
+            self._allowances, detector, caller, self.now_ms
+        )
+
+    def report(
+        self,
+        detector: Detector,
+        subject: Subject,
+        text: str,
+        *,
+        address: str = "",
+        bucket: str = "",
+        new_network: bool = False,
+        spared: str = "",
+    ) -> None:
+        """Takes the policy's action on a detection. `spared` gives a reason to do no more than alert."""
+        answer, lockout = self.policy.answers[detector], None
+        if answer is Action.AUTO:
+            answer = TABLE[detector].strong if new_network else Action.ALERT
+        if answer in {Action.SLOW, Action.LOCK}:
+            if not spared and (subject.credential or detector in _BLOCKING):
+                if answer is Action.LOCK and self._is_last_admin(subject):
+                    answer, text = Action.SLOW, f"{text}; the last administrator is never locked out"
+                held = self.lockouts.find(subject.credential, subject.place, self.now_ms)
+                if held is not None and held.answer in {answer, Action.LOCK}:
+                    return
+                lockout = self._impose(subject, answer, detector)
+                spared = "" if lockout else "there are too many lockouts to add one"
+            if lockout is None:
+                answer, text = Action.ALERT, f"{text}; {spared}" if spared else text
+        self.findings.append(
+            Detection(
+                detector=detector,
+                subject=subject,
+                text=text,
+                answer=answer,
+                address=address,
+                bucket=bucket,
+                lockout=lockout,
+            )
+        )
+
+    def _impose(self, subject: Subject, answer: Action, detector: Detector) -> Lockout | None:
+        if subject.place and len(self.lockouts.changes) >= CHANGES_MAX:
+            return None
+        return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
+
+    def _is_last_admin(self, subject: Subject) -> bool:
+        """Users and operators' tokens cannot stand in for each other, so each kind has its last administrator.
+
+        Anybody can have a key locked at an address. So that does not shield a key which is itself misused.
+        """
+        own = self.directory.credential(subject.credential) if subject.credential else None
+        if own is None or not own.admin_since_ms:
+            return False
+        kind = own.who.partition("/")[0]
+        held = (one.subject for one in self.lockouts.in_force(self.now_ms) if one.answer is Action.LOCK)
+        locked = {one.credential for one in held if one.credential and (subject.place or not one.place)}
+        others = Counter(one.who for one in self.directory.admins() if one.who.startswith(kind) and one.who != own.who)
+        return others <= Counter(one.who for one in map(self.directory.credential, locked) if one is not None)
+
+
+def within(detector: Detector) -> str:
+    """Returns the end of a detection's message, such as "within 10 min"."""
+    return f"within {format_duration(TABLE[detector].seconds)}"

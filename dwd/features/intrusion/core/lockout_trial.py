@@ -1,0 +1,39 @@
+"""Tries a lockout on the self-test's key. It uses the real detector and policy, and stores nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.work import finish
+from dwd.features.intrusion.core.activity import Failures
+from dwd.features.intrusion.core.brute_force import SignInDetectors
+from dwd.features.intrusion.core.detections import Round
+from dwd.features.intrusion.core.directory import Credential
+from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.lockouts import Lockouts
+from dwd.features.intrusion.core.settings import Policy
+
+
+class LockoutTrial:
+    """Acts as its own `Directory`, in which the self-test's key is an ordinary key that has never signed in."""
+
+    def __init__(self, canary: str) -> None:
+        self._canary, self._guessing = canary, SignInDetectors()
+        self.lockouts = Lockouts()
+
+    def fail(self, address: str, policy: Policy, now_ms: int) -> None:
+        """Analyzes one failed sign-in with the self-test's key."""
+        round_ = Round(now_ms=now_ms, policy=policy, directory=self, lockouts=self.lockouts, allowances=())
+        finish(self._guessing.judge(round_, Failures(address=address, count=1, keys={self._canary: 1})))
+
+    def credential(self, claimed: str) -> Credential | None:
+        return Credential(who=f"canary/{claimed}", created_ms=0)
+
+    def admins(self) -> Sequence[Credential]:
+        return ()
+
+    def owner(self, bucket: str) -> str:  # noqa: ARG002 - the port names it
+        return ""
+
+    def familiar(self, who: str) -> KnownNetworks:  # noqa: ARG002 - as above
+        return KnownNetworks()

@@ -1,0 +1,74 @@
+"""Writes detections to the audit log, the daemon's log and the metrics, and reads them back from the audit log."""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.formats.audit.records import Record
+from dwd.base.units import format_time
+from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.intrusion.core.detections import Detection
+from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
+from dwd.runtime.observability.metrics import Audience, counter
+
+ACTION = "security:Finding"
+PAGES_MAX = 100
+"""A search of the audit log ends after this many pages, and reports that there may be more."""
+
+_FOUND = counter(
+    "dwd.security.findings",
+    "Findings of the detectors that call for an alert, a slowdown or a lockout",
+    "{finding}",
+    labels=("detector",),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.monitor")
+
+
+class DetectionLog:
+    """Each node has one, but only the control leader has detections to write."""
+
+    def __init__(self, trail: AuditLog, reader: AuditReader) -> None:
+        self._trail, self._reader = trail, reader
+        for detector in TABLE:  # Prometheus sees no increase in a series that begins with its first finding
+            _FOUND.add(0, detector=detector.value)
+
+    def count(self, finding: Detection) -> None:
+        _FOUND.add(finding.answer is not Action.NOTE, detector=finding.detector.value)
+
+    def record(self, finding: Detection, now_ms: int) -> None:
+        """Records an audit event with the detector as its code, the subject as its target and the action as `after`."""
+        subject, lockout = finding.subject, finding.lockout
+        done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
+        act = AuditEvent(
+            at_ms=now_ms,
+            kind=Kind.SYSTEM,
+            outcome=Outcome.OK,
+            action=ACTION,
+            user=subject.who,
+            credential=subject.credential,
+            address=finding.address,
+            bucket=finding.bucket,
+            target=str(subject),
+            code=finding.detector.value,
+            after=done,
+            detail=finding.text,
+        )
+        self._trail.note(act)
+        if finding.answer is not Action.NOTE:
+            _log.warning("an attack was seen", detector=act.code, subject=act.target, seen=act.detail, answer=done)
+
+    async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
+        """Returns the latest detections, oldest first, and whether there may be earlier ones."""
+        query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
+        found: list[Record] = []
+        cursor = 0
+        for _ in range(PAGES_MAX):
+            page = await self._reader.query(query, cursor=cursor, limit=limit)
+            found += [one for one in page.records if detector in {None, one.act.code}]
+            cursor = page.cursor
+            if not cursor or len(found) > limit:
+                break
+        return found[:limit][::-1], bool(cursor) or len(found) > limit

@@ -1,0 +1,102 @@
+"""Refuses the requests that a lockout covers, and limits the rate of throttled keys."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Sequence
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, Unauthenticated
+from dwd.base.units import format_time
+from dwd.base.validation.rates import Rate, Rates
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.detectors import Action
+from dwd.features.intrusion.core.directory import Directory
+from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.features.intrusion.core.settings import Policy
+
+LOCKED_OUT = "security.locked_out"
+SLOWED = "security.slowed"
+
+
+class LockoutFilter:
+    """The lockouts in force on one node. `suspects` are the credentials that they name."""
+
+    def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
+        self._directory, self._policy, self._clock = directory, policy, clock
+        self._lockouts = Lockouts()
+        self._allowances: Sequence[Allowance] = ()
+        self._rates = _rates(policy)
+        self._next_end_ms = math.inf
+        self.suspects: frozenset[str] = frozenset()
+
+    def follow(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
+        """Loads the current policy, lockouts and allow-list of the control group."""
+        if policy.slow_rate != self._policy.slow_rate:
+            self._rates = _rates(policy)
+        held = [one for one in lockouts if policy.watching and self._clock.unix_ms() < one.until_ms]
+        self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
+        self.suspects = frozenset(one.subject.credential for one in held if one.subject.credential)
+        self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
+
+    def has_lapsed(self) -> bool:
+        """Returns whether a lockout has expired since `follow`. It no longer applies, but its key stays a suspect."""
+        return self._next_end_ms <= self._clock.unix_ms()
+
+    def admit(self, credential: str, address: str, *, proved: bool) -> None:
+        """Checks a request, both before and after the credential is `proved`. Raises Unauthenticated or Busy.
+
+        Guesses are throttled before they are verified. A key's own requests are throttled afterwards, so that an
+        attacker cannot use up their rate.
+        """
+        for lockout in self._holding(credential, address):
+            if lockout.answer is Action.LOCK:
+                raise self._blocked(credential, address) or _locked_out("the key", lockout)
+            of_guesses = bool(lockout.subject.place)
+            if proved != of_guesses and self._rates.take(lockout.subject.name, self._clock.monotonic()):
+                hint = "an operator can end this with `dwctl security unlock`"
+                raise Busy(SLOWED, "the key is slowed down", hint=hint, retry_after_seconds=1)
+
+    def mask(self, credential: str, address: str) -> Unauthenticated | None:
+        """Returns what to answer instead of the true reason why a sign-in failed.
+
+        Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
+        """
+        lock = next((one for one in self._holding(credential, address) if one.answer is Action.LOCK), None)
+        return self._blocked(credential, address) or (_locked_out("the key", lock) if lock else None)
+
+    def _holding(self, credential: str, address: str) -> Iterator[Lockout]:
+        """Yields the credential's lockouts that apply to the address."""
+        if credential in self.suspects:
+            host, network = cidrs_of(address)
+            for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
+                lockout = self._lockouts.find(credential, place, self._clock.unix_ms())
+                if lockout is not None and self._holds(lockout, lockout.subject.who, credential, address):
+                    yield lockout
+
+    def _blocked(self, credential: str, address: str) -> Unauthenticated | None:
+        """Returns the uniform error for all failures, if the address is blocked."""
+        for place in cidrs_of(address):
+            if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
+                known = self._directory.credential(credential)
+                if self._holds(block, known.who if known else "", credential, address):
+                    return _locked_out("the address", block)
+        return None
+
+    def _holds(self, lockout: Lockout, who: str, credential: str, address: str) -> bool:
+        (host, network), now_ms = cidrs_of(address), self._clock.unix_ms()
+        if is_allowed(self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms):
+            return False
+        place = lockout.subject.place
+        if not place or not who or (self._policy.lock_familiar and place != UNFAMILIAR):
+            return True
+        return not self._directory.familiar(who).knows(network, now_ms)
+
+
+def _rates(policy: Policy) -> Rates:
+    return Rates(Rate(per_second=policy.slow_rate, burst=policy.slow_rate))
+
+
+def _locked_out(what: str, lockout: Lockout) -> Unauthenticated:
+    hint = "an operator can end this sooner with `dwctl security unlock`"
+    return Unauthenticated(LOCKED_OUT, f"{what} is locked out until {format_time(lockout.until_ms)}", hint=hint)

@@ -1,0 +1,103 @@
+"""Counts each finished request of a node, and checks each new one with the `LockoutFilter`.
+
+Hazard: this runs for every request. It reads control state only for a failed sign-in or a matching lockout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dwd.features.intrusion.core.activity import ActivityCounts
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.directory import Directory
+from dwd.features.intrusion.core.overwrites import Overwrites
+from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFilter
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Request
+from dwd.runtime.observability.metrics import Audience, counter
+
+UNKNOWN_KEY = "s3.invalid_access_key"
+GUESSES = frozenset(
+    {UNKNOWN_KEY, "s3.signature_does_not_match", "rest.unknown_token", "console.wrong_key", "sql.wrong_password"}
+)
+"""Clock skew, an expired link or an expired token does not count as a guess."""
+REGRANTS = frozenset({"PutBucketPolicy", "DeleteBucketPolicy", "PutBucketAcl"})
+
+_STOPPED = counter(
+    "dwd.security.stopped",
+    "Requests that were refused because of a lockout or a slowdown",
+    "{request}",
+    labels=("code",),
+    needed_by=Audience.ON_CALL,
+)
+_STOPS = frozenset({LOCKED_OUT, SLOWED})
+_READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect.LIST
+"""A global is looked up faster than a member of an enum."""
+
+
+class IntrusionMiddleware:
+    """It counts nothing until `watching` is set. The cluster's own self-tests go to `on_canary` instead.
+
+    The `secret` decides which objects are followed for signs of ransomware.
+    """
+
+    def __init__(self, gate: LockoutFilter, directory: Directory, secret: bytes) -> None:
+        self._gate, self._directory = gate, directory
+        self._overwrites = Overwrites(secret)
+        self.tally = ActivityCounts()
+        self.watching = False
+        self.on_canary: Callable[[Request], None] = lambda _: None
+
+    def plug(self, middleware: Middleware) -> None:
+        gate = self._gate
+        middleware.screens.append(self.screen)
+        middleware.checks.append(self.check)
+        middleware.masks.append(lambda request: gate.mask(request.credential, request.address))
+        middleware.observers.append(self.observe)
+        middleware.suspects.append(lambda: gate.suspects)
+
+    def screen(self, request: Request) -> None:
+        if request.credential in self._gate.suspects:
+            self._gate.admit(request.credential, request.address, proved=False)
+
+    def check(self, request: Request) -> None:
+        if request.credential in self._gate.suspects:
+            self._gate.admit(request.credential, request.address, proved=True)
+
+    def observe(self, request: Request) -> None:
+        if not self.watching:
+            return
+        if request.canary:
+            self.on_canary(request)
+        elif request.code in _STOPS:
+            _STOPPED.add(1, code=request.code)
+        elif request.unproven and not request.who:
+            self._failed(request)
+        elif request.who or request.bucket:  # else it is a probe, which must not keep an idle cluster talking
+            self._used(request)
+
+    def _used(self, request: Request) -> None:
+        who, effect, bucket = request.who, request.effect, request.bucket
+        deleted, regranted, scrambled = False, False, 0
+        if not request.code:
+            if effect is _READ and request.size:
+                self._overwrites.read(who, bucket, request.key)
+            elif effect is _WRITE:
+                scrambled = self._overwrites.written(who, bucket, request.key, request.sample)
+            else:
+                deleted, regranted = effect is _DELETE, request.action in REGRANTS
+        harmful = deleted or regranted or scrambled > 0
+        use = self.tally.use(who, who and request.credential, request.address, bucket, request.presigned, harmful)
+        use.requests += request.whole is None or request.whole.effect is Effect.QUERY  # its parts stand for requests
+        if harmful:
+            use.deletes += deleted
+            use.scrambled += scrambled
+            use.regranted |= regranted
+        elif effect is _LIST:
+            use.listed = True
+
+    def _failed(self, request: Request) -> None:
+        """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
+        if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
+            exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
+            self.tally.fail(address, request.credential, exists=exists)

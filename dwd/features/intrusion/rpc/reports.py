@@ -1,0 +1,51 @@
+"""The calls from a node's monitor to that of the leader of control."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+
+from dwd.base.ids import NodeId
+from dwd.features.intrusion.core.activity import Failures, Report, Use
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import monitor_pb2 as pb
+from dwd.pb.admin.v1 import monitor_pb2_grpc
+
+CALL_SECONDS = 2.0
+_USE_FIELDS = tuple(field.name for field in fields(Use))
+
+
+class GrpcLeaders:
+    """Implements `dwd.features.intrusion.worker.Leaders`."""
+
+    def __init__(self, channels: Channels) -> None:
+        self._channels = channels
+
+    async def tell(self, node: NodeId, report: Report) -> None:
+        stub = monitor_pb2_grpc.MonitorStub(self._channels.to(node))
+        _ = await call(stub.ReportRequests, encode_report(report), seconds=CALL_SECONDS, mutation=True)
+
+    async def failing(self, node: NodeId) -> list[tuple[str, int]]:
+        stub = monitor_pb2_grpc.MonitorStub(self._channels.to(node))
+        reply = await call(stub.TellFailing, pb.TellFailingRequest(), seconds=CALL_SECONDS, mutation=False)
+        return [(one.address, one.failures) for one in reply.failing]
+
+
+def encode_report(report: Report) -> pb.ReportRequestsRequest:
+    return pb.ReportRequestsRequest(
+        uses=(pb.CallerUse(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in report.uses),
+        failures=(
+            pb.AddressFailures(address=one.address, count=one.count, keys=one.keys, unknown=one.unknown)
+            for one in report.failures
+        ),
+    )
+
+
+def decode_report(told: pb.ReportRequestsRequest) -> Report:
+    return Report(
+        uses=tuple(Use(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in told.uses),
+        failures=tuple(
+            Failures(address=one.address, count=one.count, keys=dict(one.keys), unknown=set(one.unknown))
+            for one in told.failures
+        ),
+    )

@@ -1,0 +1,139 @@
+"""Stores the state of intrusion detection in the control group, and reads accounts from there.
+
+security.lockout/CREDENTIAL@CIDR     a `Lockout`
+security.allowed/TARGET              an `Allowance`
+security.allowed-sql/TARGET          one that names `sql_injection`; a daemon without SQL would fail to read it
+security.familiar/ACCOUNT/           `KnownNetworks`; the last slash keeps one name from being the prefix of another
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+from dwd.base.clock import Clock
+from dwd.base.ids import stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.features.intrusion.core.detectors import Detector
+from dwd.features.intrusion.core.directory import Credential
+from dwd.features.intrusion.core.known_networks import KnownNetworks
+from dwd.features.intrusion.core.lockouts import GUESSERS_MAX, MISUSERS_MAX, Allowance, Lockout
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.api_token_rows import ApiTokenRow, TokenRole
+from dwd.meta.core.control.queries import AccessKeyAnswer
+from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRecords
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.state import Part
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
+
+LOCKOUTS = "security.lockout/"
+ALLOWED = ("security.allowed", "security.allowed-sql")
+FAMILIAR = "security.familiar/"
+ADMINS_MAX = 100
+"""Missing an administrator can only make another one seem to be the last."""
+SWEPT_AT_ONCE = 8
+"""Whenever networks are written, so many accounts are looked at to see whether they can be forgotten."""
+
+
+class IntrusionStore:
+    """Implements `Directory`. Reads use the local copy of the control state.
+
+    Every method raises Unavailable while there is no such copy, and writes raise whatever proposals raise.
+    """
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._view, self._clock = meta, meta.view, clock
+        self.allow_lists = tuple(Records(kind, Allowance, meta=meta, clock=clock) for kind in ALLOWED)
+        self._admins: tuple[int, Sequence[AccessKeyAnswer], Sequence[ApiTokenRow]] = (-1, (), ())
+        self._swept = ""
+
+    def lockouts(self) -> list[Lockout]:
+        """Returns those that have ended too."""
+        return [_lockout(row.body) for row in self._view.records(LOCKOUTS)]
+
+    async def newest_lockouts(self) -> list[Lockout]:
+        """Does what `lockouts` does, but asks a quorum."""
+        answer = await self._meta.read(ListRecords(prefix=LOCKOUTS), deadline=self._deadline())
+        return [_lockout(row.body) for row in answer.records]
+
+    def allowances(self) -> list[Allowance]:
+        found = (kept.value for records in self.allow_lists for kept in records.known(self._view))
+        return sorted(found, key=lambda one: one.target)
+
+    def list_for(self, allowance: Allowance) -> Records[Allowance]:
+        """Returns the one of `allow_lists` that keeps such an entry."""
+        plain, with_sql = self.allow_lists
+        return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain
+
+    def familiar(self, who: str) -> KnownNetworks:
+        return next((_familiar(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), KnownNetworks())
+
+    def credential(self, claimed: str) -> Credential | None:
+        if not claimed.isascii():
+            return None
+        if claimed.startswith(TOKEN_PREFIX):
+            return self._of_token(self._view.api_token(claimed))
+        return _of_key(self._view.access_key(claimed))
+
+    def admins(self) -> Sequence[Credential]:
+        revision = self._view.revision((Part.USERS, Part.API_TOKENS))
+        if self._admins[0] != revision:
+            self._admins = (revision, *self._view.admins(ADMINS_MAX))
+        _, keys, tokens = self._admins
+        return [one for one in (*map(_of_key, keys), *map(self._of_token, tokens)) if one]
+
+    def owner(self, bucket: str) -> str:
+        row = self._view.bucket(bucket)
+        return "" if row is None else f"user/{row.owner}"
+
+    async def write(self, lockouts: Mapping[str, Lockout | None], learnt: Mapping[str, KnownNetworks]) -> None:
+        """Makes all these changes in one command, or none."""
+        bodies = await self._forgotten() if learnt else {}
+        bodies |= {f"{FAMILIAR}{who}/": to_json(familiar) for who, familiar in learnt.items()}
+        bodies |= {LOCKOUTS + name: to_json(one) if one else b"" for name, one in lockouts.items()}
+        if bodies:
+            records = tuple(SetRecord(path=path, body=body) for path, body in bodies.items())
+            _ = await self._meta.control(SetRecords(records=records), deadline=self._deadline())
+
+    async def _forgotten(self) -> dict[str, bytes]:
+        """Returns removals for those of the next few accounts that have not been used for long."""
+        query = ListRecords(prefix=FAMILIAR, after=self._swept, limit=SWEPT_AT_ONCE)
+        page = await self._meta.read(query, deadline=self._deadline())
+        self._swept = page.records[-1].path if page.more else ""
+        return {row.path: b"" for row in page.records if not _familiar(row.body).recent(self._clock.unix_ms())}
+
+    def _of_token(self, row: ApiTokenRow | None) -> Credential | None:
+        if row is None or row.standing is not Standing.ENABLED or row.expires_unix_ms <= self._clock.unix_ms():
+            return None
+        made_ms, user = stamp_ms(row.created), self._view.user(row.user) if row.user else None
+        if user is not None:
+            since_ms = stamp_ms(user.created) if user.admin else 0
+            return Credential(who=f"user/{user.name}", created_ms=made_ms, admin_since_ms=since_ms)
+        since_ms = made_ms if row.role is TokenRole.ADMIN else 0
+        return Credential(who=f"token/{row.token}", created_ms=made_ms, admin_since_ms=since_ms)
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def _of_key(found: AccessKeyAnswer) -> Credential | None:
+    key, user = found.key, found.user
+    if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
+        return None
+    return Credential(
+        who=f"user/{user.name}",
+        created_ms=stamp_ms(key.created),
+        admin_since_ms=stamp_ms(user.created) if user.admin else 0,
+    )
+
+
+# A change of any record has all of them read anew. Parsing only those that differ keeps that short.
+@lru_cache(maxsize=2 * (GUESSERS_MAX + MISUSERS_MAX))
+def _lockout(body: bytes) -> Lockout:
+    return from_json(Lockout, body)
+
+
+@lru_cache(maxsize=256)
+def _familiar(body: bytes) -> KnownNetworks:
+    return from_json(KnownNetworks, body)

@@ -1,0 +1,184 @@
+"""Reports each node's activity to the control leader, which alone keeps the sliding windows and decides.
+
+Invariants: a node that has served nothing sends nothing, and a round that changes nothing writes nothing. A report is
+analyzed at most once.
+"""
+
+from __future__ import annotations
+
+import math
+import secrets
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Protocol
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.features.intrusion.core.activity import Report
+from dwd.features.intrusion.core.analyzer import Analyzer
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.detections import Detection, Round
+from dwd.features.intrusion.core.detectors import Action
+from dwd.features.intrusion.core.lockout_trial import LockoutTrial
+from dwd.features.intrusion.core.lockouts import Lockouts
+from dwd.features.intrusion.core.overwrites import SECRET_BYTES
+from dwd.features.intrusion.core.settings import DEFAULTS, policy_of
+from dwd.features.intrusion.detection_log import DetectionLog
+from dwd.features.intrusion.lockout_filter import LockoutFilter
+from dwd.features.intrusion.middleware import GUESSES, IntrusionMiddleware
+from dwd.features.intrusion.store import IntrusionStore
+from dwd.meta.client import MetaClient
+from dwd.meta.core.audit.commands import VERSION
+from dwd.net.middleware.request import Request
+from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.turns import in_turns
+from dwd.runtime.worker import Progress
+
+REPORTS_PER_SECOND = 20
+"""The nodes of a large cluster wait longer with plain traffic, so that together they send no more than this."""
+INBOX_ROWS_MAX = 5_000
+FAILING_SHOWN = 10
+
+_MISSED = counter(
+    "dwd.security.missed",
+    "Requests that the monitor had no room to count",
+    "{request}",
+    needed_by=Audience.AUDITORS,
+)
+
+
+class Leaders(Protocol):
+    """Calls the monitor of another node. Raises what calls between nodes raise."""
+
+    async def tell(self, node: NodeId, report: Report) -> None: ...
+
+    async def failing(self, node: NodeId) -> list[tuple[str, int]]: ...
+
+
+class IntrusionWorker:
+    """The worker "security.monitor". `leader` returns the control leader or 0. Call `follow` on control changes."""
+
+    name = "security.monitor"
+    idle_seconds = 1.0
+
+    def __init__(
+        self, *, meta: MetaClient, leader: Callable[[], NodeId], leaders: Leaders, findings: DetectionLog, clock: Clock
+    ) -> None:
+        self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
+        self.store, self.policy = IntrusionStore(meta, clock), DEFAULTS
+        self._gate = LockoutFilter(self.store, self.policy, clock)
+        self.intrusion = IntrusionMiddleware(self._gate, self.store, secrets.token_bytes(SECRET_BYTES))
+        self.intrusion.on_canary = self._rehearse
+        self._judge: Analyzer | None = None
+        self._inbox: list[Report] = []
+        self._unsent: Report | None = None
+        self._sent_at = -math.inf
+        self._rehearsals: dict[str, LockoutTrial] = {}
+
+    def follow(self) -> None:
+        """Brings the doors up to date with this node's copy of control. Without a copy, they stay as they are."""
+        with suppress(Unavailable):
+            now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
+            rehearsed = [one for stage in self._rehearsals.values() for one in stage.lockouts.in_force(now_ms)]
+            self._gate.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
+            # Below that version some node has no monitor, and a lockout would not hold there.
+            self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
+
+    async def work(self) -> Progress:
+        if self._gate.has_lapsed():
+            self.follow()
+        tally = self.intrusion.tally
+        if tally.missed:
+            _MISSED.add(tally.missed)
+            tally.missed = 0
+        if self._unsent is None and tally and (tally.is_urgent() or self._is_due()):
+            self._unsent, self._sent_at = tally.take(), self._clock.monotonic()
+        if self._unsent is not None:
+            await self._send(self._unsent)
+        if self._inbox:
+            await self._decide()
+        return Progress.IDLE
+
+    def receive(self, report: Report) -> None:
+        """Takes a node's report for the next round. Raises Unavailable or Busy, and has not taken it then."""
+        self._require_lead()
+        if sum(len(one.uses) + len(one.failures) for one in self._inbox) >= INBOX_ROWS_MAX:
+            raise Busy("security.inbox_full", "the monitor has not judged the earlier reports yet")
+        self._inbox.append(report)
+
+    async def failing(self, *, ask: bool) -> list[tuple[str, int]]:
+        """Returns the addresses with the most failed sign-ins. Only with `ask` does it turn to the leader for them."""
+        if ask and not self._meta.leads(CONTROL_GROUP) and (leader := self.leader()):
+            return await self._leaders.failing(leader)
+        self._require_lead()
+        return self._judge.failing(self._clock.unix_ms(), FAILING_SHOWN) if self._judge else []
+
+    @contextmanager
+    def rehearsal(self, canary: str) -> Iterator[None]:
+        """Inside, failed self-tests with this credential lock it out at once, in this node's memory only."""
+        self._rehearsals[canary] = LockoutTrial(canary)
+        try:
+            yield
+        finally:
+            del self._rehearsals[canary]
+            self.follow()
+
+    def _rehearse(self, request: Request) -> None:
+        if request.code in GUESSES and (stage := self._rehearsals.get(request.credential)) is not None:
+            stage.fail(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
+            self.follow()
+
+    def _is_due(self) -> bool:
+        pause = len(self._meta.view.topology().nodes) // REPORTS_PER_SECOND
+        return self._clock.monotonic() - self._sent_at >= pause
+
+    async def _send(self, report: Report) -> None:
+        """Keeps the report only where it has surely not arrived: counted twice, three failures would lock a key."""
+        self._unsent = None
+        try:
+            if self._meta.leads(CONTROL_GROUP) or not (leader := self.leader()):
+                self.receive(report)
+            else:
+                self._judge = None
+                await self._leaders.tell(leader, report)
+        except (Unavailable, Busy):
+            self._unsent = report
+        except (OutcomeUnknown, VersionRefused):
+            return
+
+    async def _decide(self) -> None:
+        reports, self._inbox = self._inbox, []
+        judge = self._judge = self._judge or Analyzer()
+        round_ = Round(
+            now_ms=self._clock.unix_ms(),
+            policy=self.policy,
+            directory=self.store,
+            lockouts=Lockouts(self.store.lockouts()),
+            allowances=self.store.allowances(),
+        )
+        await in_turns(judge.judge(round_, reports))
+        found = round_.findings
+        try:
+            await self.store.write(round_.lockouts.changes, round_.learnt)
+        except DwError:
+            found = [_unconfirmed(finding) for finding in found]
+            raise
+        finally:
+            for finding in found:
+                self.findings.count(finding)
+                if judge.is_news(finding, self._clock.monotonic()):
+                    self.findings.record(finding, round_.now_ms)
+
+    def _require_lead(self) -> None:
+        if not self._meta.leads(CONTROL_GROUP):
+            raise Unavailable("security.no_judge", "the leader of control keeps the counts, and this node is not it")
+
+
+def _unconfirmed(finding: Detection) -> Detection:
+    if finding.lockout is None:
+        return finding
+    return replace(
+        finding, answer=Action.ALERT, lockout=None, text=f"{finding.text}; control did not confirm a lockout"
+    )

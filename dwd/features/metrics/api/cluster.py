@@ -1,0 +1,119 @@
+"""The history of all nodes: one call to each, and their partial answers merged here."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.ids import NodeId
+from dwd.base.work import Work
+from dwd.features.metrics.api.messages import (
+    partials_message,
+    partials_of,
+    query_of,
+    request_message,
+    require_few,
+    require_modest,
+    span_of,
+)
+from dwd.features.metrics.evaluation import Partial, merge
+from dwd.features.metrics.local import RANGES_AT_ONCE, LocalHistory, range_slot
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import metrics_pb2 as pb
+from dwd.pb.admin.v1 import metrics_pb2_grpc
+from dwd.runtime.observability.query import Answer, Query, Series, Span
+from dwd.runtime.turns import in_turns
+
+PROBE_SECONDS = 0.5
+"""A node that failed last time gets so long to show that it is back, before it is asked and waited for."""
+MERGE_SECONDS = 0.1
+"""Nodes must answer so long before the deadline."""
+
+Calls = Callable[[NodeId, pb.TellMetricsRequest, float], Awaitable[pb.TellMetricsReply]]
+"""Asks another node, and waits for so many seconds. Raises DwError."""
+
+
+class ClusterHistory:
+    """The `MetricHistory` of a daemon. `names` tells the nodes of the cluster, this one among them."""
+
+    def __init__(
+        self,
+        local: LocalHistory,
+        *,
+        node: NodeId,
+        names: Callable[[], Mapping[NodeId, str]],
+        calls: Calls,
+        clock: Clock,
+    ) -> None:
+        self._local = local
+        self._node = node
+        self._names = names
+        self._calls = calls
+        self._clock = clock
+        self._silent: set[NodeId] = set()
+        self._ranges = asyncio.Semaphore(2 * RANGES_AT_ONCE)
+
+    async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+        require_few(len(queries))
+        async with range_slot(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
+            return await self._ask_all(queries, span, deadline)
+
+    async def _ask_all(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+        names, now_ms = self._names(), self._clock.unix_ms()
+        request = pb.TellMetricsRequest(asked=request_message(queries, span), now_unix_ms=now_ms)
+        told = await asyncio.gather(
+            *(self._partials(node, request, queries, span, deadline - MERGE_SECONDS) for node in names),
+            return_exceptions=True,
+        )
+        answers, silent = [], []
+        for node, one in zip(names, told, strict=True):
+            if isinstance(one, list):
+                answers.append(one)
+            elif isinstance(one, DwError | TimeoutError) and not isinstance(one, InvalidArgument):
+                silent.append(node)
+            else:
+                raise one
+        self._silent = set(silent)
+        return Answer(
+            times_ms=span.times_ms(now_ms),
+            results=await in_turns(_merged(queries, answers)),
+            unreachable=tuple(sorted(names[node] for node in silent)),
+        )
+
+    async def tell(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
+        """Answers another node. Raises DwError."""
+        require_modest(request.asked)
+        queries, span = [query_of(one) for one in request.asked.queries], span_of(request.asked)
+        name = self._names()[self._node]
+        return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))
+
+    async def _partials(
+        self, node: NodeId, request: pb.TellMetricsRequest, queries: Sequence[Query], span: Span, deadline: float
+    ) -> list[Partial]:
+        if node == self._node:
+            async with asyncio.timeout(deadline - self._clock.monotonic()):
+                return await self._local.tell(self._names()[node], queries, span, request.now_unix_ms, deadline)
+        if node in self._silent:
+            await self._calls(node, pb.TellMetricsRequest(), min(PROBE_SECONDS, deadline - self._clock.monotonic()))
+        reply = await self._calls(node, request, deadline - self._clock.monotonic())
+        return partials_of(reply, len(queries), span.points)
+
+
+def grpc_calls(channels: Channels) -> Calls:
+    async def tell(node: NodeId, request: pb.TellMetricsRequest, seconds: float) -> pb.TellMetricsReply:
+        stub = metrics_pb2_grpc.MetricsStub(channels.to(node))
+        return await call(stub.TellMetrics, request, seconds=seconds, mutation=False)
+
+    return tell
+
+
+def _merged(queries: Sequence[Query], answers: list[list[Partial]]) -> Work[tuple[tuple[Series, ...], ...]]:
+    results = []
+    for number, query in enumerate(queries):
+        results.append((yield from merge(query, [partials[number] for partials in answers])))
+        if number % 16 == 15:
+            yield
+    return tuple(results)

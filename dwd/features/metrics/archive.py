@@ -1,0 +1,302 @@
+"""The history on disk: one SQLite file of bounded size. One thread at a time uses it.
+
+Each sample is appended to `journal`. When a stretch closes, its chunks go to `chunks` and its samples are deleted.
+Samples that a process left behind become chunks at the next start.
+
+Invariants:
+* the file and its write-ahead log together stay below `bytes_max`;
+* every gain is in the chunks of exactly one resolution that are not `folded`, until the coarsest resolution lets it go;
+* age is counted in stretches that were recorded, so no step of the clock deletes anything.
+
+Hazard: the history is no authority. A damaged chunk is a gap, and a damaged file is begun anew.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import apsw
+import structlog
+
+from dwd.base.errors import Corrupt, StorageFailed
+from dwd.base.units import MIB
+from dwd.base.work import finish
+from dwd.features.metrics.codec import pack_chunk, pack_samples, unpack_chunk, unpack_samples
+from dwd.features.metrics.columns import Chunk, Sample
+from dwd.features.metrics.recent import Stretch
+from dwd.features.metrics.resolutions import FINEST, RESOLUTIONS, Resolution, downsample
+
+BYTES_MAX = 64 * MIB
+PAGE_BYTES = 1_024
+"""Most chunks are small, and larger pages would be half empty."""
+FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
+"""Of `bytes_max`: what the file may reach, from where on old chunks are let go, and when the log is checkpointed."""
+FOLDS_A_ROUND = 25
+EVICTIONS_A_ROUND = 25
+APPLICATION_ID = 0x64776448
+FORMATS = (1,)
+"""A new archive begins at the first. Offline migrations bring it to the others (`dwd.features.upgrade.offline`)."""
+_SCHEMA = """
+CREATE TABLE journal (at INTEGER NOT NULL, samples BLOB NOT NULL) STRICT;
+CREATE TABLE timeline (one INTEGER PRIMARY KEY, last REAL NOT NULL, ahead REAL NOT NULL) STRICT;
+CREATE TABLE chunks (
+    step INTEGER NOT NULL,
+    metric TEXT NOT NULL,
+    start INTEGER NOT NULL,
+    bytes INTEGER NOT NULL,
+    folded INTEGER NOT NULL DEFAULT 0,  -- the next resolution holds what this chunk holds
+    chunk BLOB NOT NULL
+) STRICT;
+CREATE INDEX chunks_by_metric ON chunks (step, metric, start, bytes);
+CREATE INDEX chunks_to_fold ON chunks (step, start) WHERE NOT folded;
+"""
+_INSERT = "INSERT INTO chunks (step, metric, start, bytes, chunk) VALUES (?, ?, ?, ?, ?)"
+_DUE = """
+SELECT start - start % ?1 AS stretch, metric FROM chunks INDEXED BY chunks_to_fold
+WHERE step = ?2 AND NOT folded AND start < ?3 GROUP BY stretch, metric ORDER BY stretch LIMIT ?4
+"""
+_UNFOLDED = "WHERE step = ? AND metric = ? AND start >= ? AND start < ? AND NOT folded"
+
+_log = structlog.get_logger("dwd.observability")
+
+
+class Archive:
+    """The file is opened at its first use. Every method raises StorageFailed, and may be called again after that.
+
+    `on_evicted` is told how many chunks went before their time, for want of room.
+    """
+
+    def __init__(
+        self, path: Path, *, on_evicted: Callable[[int], None], vfs: str = "", bytes_max: int = BYTES_MAX
+    ) -> None:
+        self.saved_until = 0
+        """The stretches of this process that end by then are in the file."""
+        self.used_bytes = 0
+        self._on_evicted = on_evicted
+        self._path = path
+        self._vfs = vfs
+        self._bytes_max = bytes_max
+        self._connection: apsw.Connection | None = None
+        self._recovered = False
+
+    def timeline(self) -> tuple[float, float]:
+        """Returns the time of the last sample, and how far that was ahead of the clock."""
+        with self._using() as db:
+            last, ahead = db.execute("SELECT last, ahead FROM timeline").fetchone() or (0.0, 0.0)
+        return last, ahead
+
+    def recover(self) -> None:
+        """Makes chunks of the samples that an earlier process left in the journal."""
+        if self._recovered:
+            return
+        with self._using() as db:
+            stretches: list[Stretch] = []
+            for at, packed in db.execute("SELECT at, samples FROM journal ORDER BY at, rowid"):
+                if not stretches or at >= stretches[-1].end:
+                    stretches.append(Stretch(start=at))
+                with suppress(Corrupt):
+                    finish(stretches[-1].put(at, unpack_samples(packed)))
+            for stretch in stretches:
+                self._keep(db, stretch)
+        self._recovered = True
+
+    def keep(self, stretches: Iterable[Stretch]) -> None:
+        """Keeps those of the closed stretches that are not kept yet, in place of their samples."""
+        self.recover()
+        with self._using() as db:
+            for stretch in stretches:
+                if stretch.end > self.saved_until:
+                    self._keep(db, stretch)
+                    self.saved_until = stretch.end
+
+    def append(self, at: int, samples: Mapping[str, Sample], ahead: float) -> None:
+        """Keeps a sample. Then it does a bounded piece of folding and expiring."""
+        with self._using() as db:
+            packed = pack_samples(samples)
+            self._make_room(db, len(packed))
+            with _transaction(db):
+                db.execute("INSERT INTO journal VALUES (?, ?)", (at, packed))
+                db.execute("REPLACE INTO timeline VALUES (1, ?, ?)", (at, ahead))
+            if self._fold(db, at):
+                _expire(db)
+
+    def drop_after(self, at: int) -> None:
+        """Forgets what was recorded under a clock that was ahead."""
+        with self._using() as db, _transaction(db):
+            db.execute("DELETE FROM journal WHERE at > ?; DELETE FROM chunks WHERE start > ?", (at, at))
+            for finer, coarser in pairwise(RESOLUTIONS):  # these stretches seemed to have passed, and have not
+                start = at - at % coarser.stretch
+                db.execute("DELETE FROM chunks WHERE step = ? AND start >= ?", (coarser.step, start))
+                db.execute("UPDATE chunks SET folded = 0 WHERE step = ? AND start >= ?", (finer.step, start))
+        self.saved_until, self._recovered = 0, False
+
+    def chunks(self, metric: str, resolution: Resolution, since: float, until: float) -> Iterator[tuple[Chunk, float]]:
+        """Yields the chunks between two times, the oldest first, each with the time up to which it counts.
+
+        Coarser ones stand in where `resolution` does not reach back, and finer ones where it is not made yet.
+        """
+        with self._using() as db:
+            chosen: list[tuple[int, int, float]] = []
+            oldest = math.inf
+            for one in RESOLUTIONS:
+                rows = db.execute(
+                    "SELECT start, rowid FROM chunks WHERE step = ? AND metric = ? AND start > ? AND start < ?"
+                    " AND (? OR NOT folded)",
+                    (one.step, metric, since - one.stretch, min(until, oldest), one.step >= resolution.step),
+                )
+                chosen += [(start, row, oldest) for start, row in rows]
+                if one.step >= resolution.step:
+                    first = db.execute(
+                        "SELECT min(start) FROM chunks WHERE step = ? AND metric = ?", (one.step, metric)
+                    )
+                    oldest = min(oldest, first.get or math.inf)
+            for _, row, counts_until in sorted(chosen):
+                for chunk in _unpacked(db, [row]):
+                    yield chunk, counts_until
+
+    def close(self) -> None:
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            with suppress(apsw.Error):
+                connection.close()
+
+    def _keep(self, db: apsw.Connection, stretch: Stretch) -> None:
+        rows = [_row(metric, chunk) for metric, chunk in stretch.chunks.items()]
+        self._make_room(db, sum(row[3] for row in rows))
+        with _transaction(db):
+            db.execute("DELETE FROM journal WHERE at < ?", (stretch.end,))
+            db.executemany(_INSERT, rows)
+
+    def _fold(self, db: apsw.Connection, now: int) -> bool:
+        """Makes some of the coarser chunks whose stretch has passed. Tells whether it is time to expire chunks."""
+        left = FOLDS_A_ROUND
+        for finer, coarser in pairwise(RESOLUTIONS):
+            due: list[Any] = db.execute(
+                _DUE, (coarser.stretch, finer.step, now - now % coarser.stretch, left)
+            ).fetchall()
+            for start, metric in due:
+                inside = (finer.step, metric, start, start + coarser.stretch)
+                rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", inside)]
+                made = _row(metric, downsample(_unpacked(db, rows), coarser, start))
+                self._make_room(db, made[3])
+                with _transaction(db):
+                    db.execute(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", inside)
+                    db.execute(_INSERT, made)
+            left -= len(due)
+            if not left:
+                return False
+        return left < FOLDS_A_ROUND or now % FINEST.stretch == 0
+
+    def _make_room(self, db: apsw.Connection, needed_bytes: int) -> None:
+        """Lets the oldest chunks go of the largest metric, in the resolution that is furthest over its share."""
+        for _ in range(EVICTIONS_A_ROUND):
+            self.used_bytes = (db.pragma("page_count") - db.pragma("freelist_count")) * PAGE_BYTES
+            if self.used_bytes + needed_bytes <= self._bytes_max * FULL_SHARE:
+                return
+            sizes = dict(db.execute("SELECT step, sum(bytes) FROM chunks GROUP BY step"))
+            step = max(RESOLUTIONS, key=lambda resolution: sizes.get(resolution.step, 0) / resolution.share).step
+            largest = "SELECT metric, count(*) FROM chunks WHERE step = ? GROUP BY metric ORDER BY sum(bytes) DESC"
+            metric, count = db.execute(f"{largest} LIMIT 1", (step,)).fetchone() or ("", 0)
+            db.execute(
+                "DELETE FROM chunks WHERE rowid IN"
+                " (SELECT rowid FROM chunks WHERE step = ? AND metric = ? ORDER BY start LIMIT ?)",
+                (step, metric, count // 20 + 1),
+            )
+            self._on_evicted(db.changes())
+
+    @contextmanager
+    def _using(self) -> Iterator[apsw.Connection]:
+        try:
+            if self._connection is None:
+                self._connection = apsw.Connection(str(self._path), vfs=self._vfs or None)
+                try:
+                    self._prepare(self._connection)
+                except BaseException:
+                    self.close()
+                    raise
+            yield self._connection
+        except (apsw.CorruptError, apsw.NotADBError, UnicodeError) as error:
+            self._begin_anew(error)
+            raise _failed(self._path, error) from error
+        except apsw.Error as error:
+            raise _failed(self._path, error) from error
+
+    def _prepare(self, db: apsw.Connection) -> None:
+        pages = self._bytes_max / PAGE_BYTES
+        db.pragma("page_size", PAGE_BYTES)
+        db.pragma("locking_mode", "EXCLUSIVE")
+        db.pragma("journal_mode", "WAL")
+        # Only checkpoints sync. A loss of power takes the last minutes, and leaves the file whole.
+        db.pragma("synchronous", "NORMAL")
+        db.pragma("cache_size", 512)
+        db.pragma("max_page_count", int(pages * FILE_SHARE))
+        db.pragma("wal_autocheckpoint", max(1, int(pages * LOG_SHARE)))
+        db.pragma("journal_size_limit", int(self._bytes_max * LOG_SHARE))
+        version = db.pragma("user_version")
+        if version == 0:
+            with _transaction(db):
+                db.execute(_SCHEMA)
+                db.pragma("application_id", APPLICATION_ID)
+                db.pragma("user_version", FORMATS[0])
+        elif version not in FORMATS:
+            raise _failed(self._path, f"it has format {version}, and this dwd reads up to {FORMATS[-1]}")
+
+    def _begin_anew(self, error: Exception) -> None:
+        _log.warning("the history of metrics is damaged, and is begun anew", path=str(self._path), error=str(error))
+        self.close()
+        self.saved_until = self.used_bytes = 0
+        for suffix in ("-wal", ""):
+            with suppress(OSError):
+                Path(f"{self._path}{suffix}").unlink()
+
+
+@contextmanager
+def _transaction(db: apsw.Connection) -> Iterator[None]:
+    """SQLite rolls back by itself when the disk is full, and a second rollback would hide that error."""
+    db.execute("BEGIN")
+    try:
+        yield
+        db.execute("COMMIT")
+    finally:
+        if db.in_transaction:
+            db.execute("ROLLBACK")
+
+
+def _row(metric: str, chunk: Chunk) -> tuple[int, str, int, int, bytes]:
+    packed = pack_chunk(chunk)
+    return chunk.step, metric, chunk.start, len(packed), packed
+
+
+def _unpacked(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
+    for row in rows:
+        try:
+            yield unpack_chunk(db.execute("SELECT chunk FROM chunks WHERE rowid = ?", (row,)).get or b"")
+        except Corrupt as error:
+            _log.warning("a chunk of the history of metrics is dropped", error=error.message)
+            db.execute("DELETE FROM chunks WHERE rowid = ?", (row,))
+
+
+def _expire(db: apsw.Connection) -> None:
+    for resolution in RESOLUTIONS:
+        first_kept = db.execute(
+            "SELECT DISTINCT start - start % ? AS stretch FROM chunks WHERE step = ? ORDER BY stretch DESC"
+            " LIMIT 1 OFFSET ?",
+            (resolution.stretch, resolution.step, math.ceil(resolution.kept / resolution.stretch) - 1),
+        ).get
+        db.execute(
+            "DELETE FROM chunks WHERE step = ? AND start < ? AND (folded OR ?)",
+            (resolution.step, first_kept or 0, resolution is RESOLUTIONS[-1]),
+        )
+
+
+def _failed(path: Path, why: object) -> StorageFailed:
+    return StorageFailed(
+        "metrics.disk",
+        f"the history of metrics in {path} cannot be used: {why}",
+        hint="the node serves on and keeps half an hour in memory; make room on that disk, or mend it",
+    )

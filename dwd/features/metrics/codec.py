@@ -1,0 +1,104 @@
+"""Encodes chunks and samples as bytes.
+
+chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
+JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]
+columns little-endian doubles, `slots` for each part in the order of the JSON, shuffled: first the first byte of
+every double, then the second, and so on. Bytes of equal rank are alike, and compress well side by side.
+
+sample  u8 format | zstd, with checksum, of JSON:  {metric: [[[[label, value], ...], {part: number}], ...]}
+"""
+
+from __future__ import annotations
+
+import json
+import struct
+import sys
+from array import array
+from collections.abc import Iterable, Mapping
+
+import zstandard
+
+from dwd.base.errors import Corrupt
+from dwd.features.metrics.columns import Chunk, Column, Sample, gaps
+from dwd.runtime.observability.query import Labels
+
+FORMAT = b"\x01"
+_LENGTH = struct.Struct("<I")
+_WIDTH = 8
+
+
+def pack_chunk(chunk: Chunk) -> bytes:
+    series = [(labels, list(parts)) for labels, parts in chunk.series.items()]
+    head = _json([chunk.start, chunk.step, chunk.slots, series])
+    numbers = gaps(0)
+    for parts in chunk.series.values():
+        for column in parts.values():
+            numbers += column + gaps(chunk.slots - len(column))
+    raw = column_bytes(numbers)
+    return _compress(b"".join([_LENGTH.pack(len(head)), head, *(raw[rank::_WIDTH] for rank in range(_WIDTH))]))
+
+
+def unpack_chunk(packed: bytes) -> Chunk:
+    """Raises Corrupt."""
+    content = _decompress(packed)
+    (length,) = _LENGTH.unpack_from(content)
+    start, step, slots, series = json.loads(content[_LENGTH.size : _LENGTH.size + length])
+    shuffled = memoryview(content)[_LENGTH.size + length :]
+    raw, count = bytearray(len(shuffled)), len(shuffled) // _WIDTH
+    for rank in range(_WIDTH):
+        raw[rank::_WIDTH] = shuffled[rank * count : (rank + 1) * count]
+    numbers = column_of(raw)
+    columns = (numbers[at : at + slots] for at in range(0, count, slots))
+    found = {_labels(labels): {part: next(columns) for part in parts} for labels, parts in series}
+    return Chunk(start=start, step=step, slots=slots, series=found)
+
+
+def pack_samples(samples: Mapping[str, Sample]) -> bytes:
+    """Encodes one metric at a time: the encoder holds the interpreter's lock, and so the event loop, until it ends."""
+    members = (_json(metric) + b":" + _json(list(sample.items())) for metric, sample in samples.items())
+    return _compress(b"{" + b",".join(members) + b"}")
+
+
+def unpack_samples(packed: bytes) -> dict[str, Sample]:
+    """Raises Corrupt."""
+    found = json.loads(_decompress(packed))
+    return {metric: {_labels(labels): parts for labels, parts in series} for metric, series in found.items()}
+
+
+def column_bytes(column: Column) -> bytes:
+    """Returns the numbers as little-endian doubles."""
+    if sys.byteorder == "big":
+        column = column[:]
+        column.byteswap()
+    return column.tobytes()
+
+
+def column_of(raw: bytes | bytearray) -> Column:
+    column = array("d", raw)
+    if sys.byteorder == "big":
+        column.byteswap()
+    return column
+
+
+def _labels(pairs: Iterable[list[str]]) -> Labels:
+    return tuple((name, value) for name, value in pairs)
+
+
+def _json(value: object) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def _compress(content: bytes) -> bytes:
+    return FORMAT + zstandard.ZstdCompressor(write_checksum=True).compress(content)
+
+
+def _decompress(packed: bytes) -> bytes:
+    try:
+        if packed[:1] == FORMAT:
+            reader = zstandard.ZstdDecompressor().decompressobj()
+            content = reader.decompress(packed[1:])
+            if reader.eof:
+                return content
+    except zstandard.ZstdError as error:
+        raise Corrupt("metrics.corrupt", f"a piece of the history is damaged: {error}") from error
+    raise Corrupt("metrics.corrupt", "a piece of the history is cut short, or of an unknown format")

@@ -1,0 +1,100 @@
+"""How series are held: as columns of numbers on a grid of time, one number for each slot.
+
+| metric | parts of a series | a slot holds |
+| --- | --- | --- |
+| gauge | `mean`, `min`, `max` | what was seen in the slot; `min` and `max` are left out where they equal `mean` |
+| counter | `count` | what it gained in the slot, so a restart takes nothing away |
+| histogram | `count`, `sum`, a part for each bucket that was used | what each gained in the slot |
+
+NaN marks a slot in which nothing was recorded. A coarse gauge that was gone at the end of some slots also has the part
+`ended`, which is 1 in those.
+"""
+
+from __future__ import annotations
+
+import math
+from array import array
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import pairwise
+from typing import TypeAlias
+
+from dwd.runtime.observability.query import Labels
+
+GAP = math.nan
+MEAN, MIN, MAX, COUNT, SUM = "mean", "min", "max", "count", "sum"
+ENDED = "ended"
+_BUCKET = ".."
+
+Column: TypeAlias = "array[float]"
+Parts = dict[str, Column]
+Sample = dict[Labels, dict[str, float]]
+"""The parts of all series of one metric in one slot."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Chunk:
+    """The series of one metric over a stretch of time. Slot i begins at `start + i * step`, in seconds since 1970.
+
+    A column may be shorter than the chunk: the slots that it lacks are gaps.
+    """
+
+    start: int
+    step: int
+    slots: int = 0
+    series: dict[Labels, Parts] = field(default_factory=dict)
+
+    @property
+    def end(self) -> int:
+        return self.start + self.slots * self.step
+
+    def put(self, at: int, sample: Sample) -> None:
+        """Fills the slot that holds the second `at`. Gains add to what the slot has; a gauge's value replaces it."""
+        slot = (at - self.start) // self.step
+        self.slots = max(self.slots, slot + 1)
+        for labels, values in sample.items():
+            parts = self.series.setdefault(labels, {})
+            for part, value in values.items():
+                column = parts.get(part)
+                if column is None:
+                    column = parts[part] = gaps(0)
+                if len(column) <= slot:
+                    if len(column) < slot:
+                        column.extend(gaps(slot - len(column)))
+                    column.append(value)
+                elif part == MEAN or math.isnan(column[slot]):
+                    column[slot] = value
+                else:
+                    column[slot] += value
+
+
+def gaps(slots: int) -> Column:
+    return array("d", (GAP,)) * slots
+
+
+def known(values: Sequence[float]) -> Sequence[float]:
+    """Returns the values that are not gaps."""
+    return [value for value in values if not math.isnan(value)] if math.isnan(sum(values)) else values
+
+
+def last_value(parts: Parts, slot: int) -> float:
+    """Returns a gauge's value in a slot, or a gap if the series was gone at the end of it."""
+    if slot >= len(parts[MEAN]) or (ENDED in parts and known(parts[ENDED][slot : slot + 1])):
+        return GAP
+    return parts[MEAN][slot]
+
+
+@lru_cache(maxsize=64)
+def bucket_parts(bounds: tuple[float, ...]) -> tuple[str, ...]:
+    """Names each bucket by both its bounds, so that histograms with other bounds can still be merged."""
+    return tuple(f"{float(low)!r}{_BUCKET}{float(high)!r}" for low, high in pairwise((0, *bounds, math.inf)))
+
+
+def is_bucket(part: str) -> bool:
+    return _BUCKET in part
+
+
+def bucket_bounds(part: str) -> tuple[float, float]:
+    low, _, high = part.partition(_BUCKET)
+    return float(low), float(high)

@@ -1,0 +1,268 @@
+"""Answers a query: each node reduces its own chunks to a partial answer, and whoever asked merges those.
+
+A partial answer holds what can be merged without error: sums and counts for means, buckets for quantiles.
+
+Source: quantiles are interpolated inside their bucket as Prometheus's `histogram_quantile` does it.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+from array import array
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import Work
+from dwd.features.metrics.columns import (
+    COUNT,
+    GAP,
+    MAX,
+    MEAN,
+    MIN,
+    SUM,
+    Chunk,
+    Column,
+    Parts,
+    bucket_bounds,
+    gaps,
+    is_bucket,
+    known,
+    last_value,
+)
+from dwd.runtime.observability.query import NODE, Combine, Labels, Query, Read, Series
+
+VALUES_MAX = 250_000
+"""The most numbers that one node's partial answers may hold: 2 MB."""
+VALUES_A_PIECE = 2_000
+"""So many numbers are worked on before others get a turn."""
+
+Partial = dict[Labels, Parts]
+"""For each group, columns with one number for each point of the span."""
+Fold = Callable[[float, float], float]
+_Range = tuple[int, int, int, float, float]
+"""A point, the slice of slots that touch its window, and the shares of the first and the last that lie outside it."""
+
+
+@dataclass(slots=True)
+class Held:
+    """Counts the numbers that the evaluations of one call hold together."""
+
+    values: int = 0
+
+
+@dataclass(slots=True, kw_only=True)
+class Evaluation:
+    """Reduces the chunks of one node, which are given one after the other, the oldest first.
+
+    Each window is a pair of seconds since 1970. A slot that lies partly in a window gives that share of its gains.
+    """
+
+    query: Query
+    node: str
+    windows: Sequence[tuple[float, float]]
+    held: Held = field(default_factory=Held)
+    newest: float = math.inf
+    """When the node's newest sample ends."""
+    _read: dict[Labels, Parts] = field(default_factory=dict)
+    _effort: int = 0
+
+    def take(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
+        """Reads the chunk up to a time. Raises InvalidArgument when the answer grows too large."""
+        ranges = list(self._ranges(chunk, min(until, chunk.end)))
+        if not ranges:
+            return
+        ends = list(self._ends(chunk, min(until, chunk.end), ranges)) if self._sums_nodes() else None
+        for labels, parts in list(chunk.series.items()):
+            if labels in self._read or self._matches(labels):
+                if ends is None:
+                    self._take_series(labels, parts, ranges, chunk.step)
+                elif MEAN in parts:
+                    self._take_ends(labels, parts, ends)
+            if self._is_tired(len(ranges) * len(parts)):
+                yield
+
+    def partial(self) -> Work[Partial]:
+        """Combines the series that were read into their groups."""
+        groups, names = Partial(), sorted(set(self.query.by))
+        for labels, parts in self._read.items():
+            named = {**dict(labels), NODE: self.node}
+            group = tuple((name, named[name]) for name in names if named.get(name))
+            _merge_parts(groups.setdefault(group, {}), self._contribution(parts), self.query)
+            if self._is_tired(len(self.windows) * len(parts)):
+                yield
+        return groups
+
+    def _is_tired(self, values: int) -> bool:
+        self._effort += values + 4
+        if self._effort < VALUES_A_PIECE:
+            return False
+        self._effort = 0
+        return True
+
+    def _matches(self, labels: Labels) -> bool:
+        named = {**dict(labels), NODE: self.node}
+        return all(matcher.holds(named.get(matcher.label, "")) for matcher in self.query.where)
+
+    def _ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
+        for point, (begin, end) in enumerate(self.windows):
+            if end > chunk.start and begin < until:
+                first, last = max(0, begin - chunk.start) / chunk.step, (min(end, until) - chunk.start) / chunk.step
+                low, high = math.floor(first), math.ceil(last)
+                yield point, low, high, first - low, high - last
+
+    def _sums_nodes(self) -> bool:
+        """Such a sum takes all series at one moment. Their last values would count twice what moved between nodes."""
+        return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
+
+    def _ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
+        """Yields the points whose windows end in this chunk, each with its last slot."""
+        for point, *_ in ranges:
+            begin, end = self.windows[point]
+            moment = min(end, self.newest) if begin < self.newest else end
+            if chunk.start < moment <= until:
+                yield point, math.ceil((moment - chunk.start) / chunk.step) - 1
+
+    def _take_ends(self, labels: Labels, parts: Parts, ends: list[tuple[int, int]]) -> None:
+        into = self._column(labels, MEAN)
+        for point, slot in ends:
+            if not math.isnan(value := last_value(parts, slot)):
+                into[point] = value
+
+    def _take_series(self, labels: Labels, parts: Parts, ranges: list[_Range], step: int) -> None:
+        read = self.query.read
+        if MEAN not in parts:
+            for part, column in parts.items():
+                if _is_wanted(read, part, parts):
+                    _add_gains(self._column(labels, part), column, ranges)
+        elif read is Read.VALUE:
+            _fold(self._column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later)
+        elif read is Read.MIN:
+            _fold(self._column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
+        elif read is Read.MAX:
+            _fold(self._column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
+        elif read is Read.MEAN:
+            # Slots weigh by their length, for a window may span resolutions.
+            _fold(self._column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add)
+            _fold(self._column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add)
+
+    def _column(self, labels: Labels, part: str) -> Column:
+        parts = self._read.setdefault(labels, {})
+        if part not in parts:
+            self.held.values += len(self.windows)
+            if self.held.values > 4 * VALUES_MAX:
+                raise too_large(self.query)
+            parts[part] = gaps(len(self.windows))
+        return parts[part]
+
+    def _contribution(self, parts: Parts) -> Parts:
+        """Returns what one series adds to its group."""
+        read = self.query.read
+        if read is Read.QUANTILE or SUM in parts:
+            return parts
+        if read is Read.RATE:
+            values = array("d", map(_ratio, parts[COUNT], (end - begin for begin, end in self.windows)))
+        elif read is Read.MEAN:
+            values = array("d", map(_ratio, parts[MEAN], parts[COUNT]))
+        else:
+            values = parts[COUNT if read is Read.INCREASE else MEAN]
+        if self.query.combine is Combine.MEAN:
+            return {SUM: values, COUNT: array("d", (GAP if math.isnan(value) else 1 for value in values))}
+        return {MEAN: values}
+
+
+def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]:
+    """Makes the answer from the partial answers of the nodes."""
+    groups, found, effort = Partial(), [], 0
+    for partial in partials:
+        for group, parts in partial.items():
+            _merge_parts(groups.setdefault(group, {}), parts, query)
+            if (effort := effort + sum(map(len, parts.values())) + 4) >= VALUES_A_PIECE:
+                effort = 0
+                yield
+    for group in sorted(groups):
+        series = _series(query, group, groups[group])
+        if any(value is not None for value in series.values):
+            found.append(series)
+        if (effort := effort + len(series.values) * len(groups[group]) + 4) >= VALUES_A_PIECE:
+            effort = 0
+            yield
+    return tuple(found)
+
+
+def size(partial: Partial) -> int:
+    """Counts the numbers in a partial answer."""
+    return sum(len(column) for parts in partial.values() for column in parts.values())
+
+
+def too_large(query: Query) -> InvalidArgument:
+    return InvalidArgument(
+        "metrics.too_large",
+        f"the answer about {query.metric} would be too large",
+        hint="choose a longer step, fewer labels to group by, or only some series",
+    )
+
+
+def _is_wanted(read: Read, part: str, parts: Parts) -> bool:
+    """Whether a part of a counter or a histogram is needed."""
+    if read is Read.QUANTILE:
+        return is_bucket(part)
+    if read is Read.MEAN:
+        return SUM in parts and part in {SUM, COUNT}
+    return read in {Read.RATE, Read.INCREASE} and part == COUNT
+
+
+def _fold(
+    into: Column, column: Column, ranges: list[_Range], reduce: Callable[[Sequence[float]], float], fold: Fold
+) -> None:
+    for point, low, high, _, _ in ranges:
+        if values := known(column[low:high]):
+            value, before = reduce(values), into[point]
+            into[point] = value if math.isnan(before) else fold(before, value)
+
+
+def _add_gains(into: Column, column: Column, ranges: list[_Range]) -> None:
+    for point, low, high, first_outside, last_outside in ranges:
+        if values := known(column[low:high]):
+            gained = sum(values)
+            if first_outside or last_outside:
+                gained -= first_outside * sum(known(column[low : low + 1]))
+                gained -= last_outside * sum(known(column[high - 1 : high]))
+            into[point] = gained if math.isnan(into[point]) else into[point] + gained
+
+
+def _merge_parts(into: Parts, more: Parts, query: Query) -> None:
+    extremes: dict[Combine, Fold] = {Combine.MAX: max, Combine.MIN: min}
+    for part, column in more.items():
+        if part not in into:
+            into[part] = column
+            continue
+        fold = extremes.get(query.combine, operator.add) if part == MEAN else operator.add
+        pairs = zip(into[part], column, strict=True)
+        into[part] = array("d", [b if math.isnan(a) else a if math.isnan(b) else fold(a, b) for a, b in pairs])
+
+
+def _series(query: Query, group: Labels, parts: Parts) -> Series:
+    values: Iterable[float]
+    if query.read is Read.QUANTILE:
+        names = sorted(parts, key=lambda part: bucket_bounds(part)[::-1])
+        bounds, columns = [bucket_bounds(name) for name in names], [parts[name] for name in names]
+        values = (_quantile(query.quantile, bounds, counts) for counts in zip(*columns, strict=True))
+    else:
+        values = parts[MEAN] if MEAN in parts else map(_ratio, parts[SUM], parts[COUNT])
+    return Series(labels=dict(group), values=tuple(value if math.isfinite(value) else None for value in values))
+
+
+def _quantile(quantile: float, bounds: Sequence[tuple[float, float]], counts: Sequence[float]) -> float:
+    rank, below = quantile * sum(known(counts)), 0.0
+    for (low, high), count in zip(bounds, counts, strict=True):
+        if count > 0:
+            if below + count >= rank:
+                return low if math.isinf(high) else low + (high - low) * (rank - below) / count
+            below += count
+    return GAP
+
+
+def _ratio(above: float, below: float) -> float:
+    return above / below if below else GAP

@@ -1,0 +1,270 @@
+"""One node's history: it takes samples, and gives this node's share of each answer.
+
+The event loop owns what is in memory, and works on it in pieces. One thread owns the file. Nothing waits for that
+thread while it fails or hangs: samples then stay in memory alone, and answers have gaps before them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
+from functools import partial
+from typing import Protocol, TypeVar
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DeadlineExceeded, StorageFailed
+from dwd.base.work import Work
+from dwd.features.metrics.archive import Archive
+from dwd.features.metrics.columns import Chunk
+from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
+from dwd.features.metrics.recent import Recent
+from dwd.features.metrics.resolutions import FINEST, resolution_for
+from dwd.features.metrics.sampling import Sampler, gauge_sample
+from dwd.features.metrics.timeline import Timeline
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.query import Query, Read, Span
+
+STEP = FINEST.step
+DISK_SECONDS = 5.0
+"""How long a sample waits for the disk. It is less than a step, so that the next sample is on time."""
+HUNG_SECONDS = 25.0
+READS_MAX = 32
+WINDOWS_MAX = 50_000
+"""Bounds the queries of one call times their points."""
+RANGES_AT_ONCE = 4
+"""So many calls with several points are evaluated at once, which bounds their memory together. Alerts ask for one."""
+SKEW_SECONDS_MIN = 5.0
+"""A smaller difference to the asker's clock may be the time that its call took."""
+SLOTS_A_WINDOW = 60
+"""A single window is read from a resolution that has at least so many slots in it."""
+
+T = TypeVar("T")
+_log = structlog.get_logger("dwd.observability")
+
+
+class Thread(Protocol):
+    """Runs blocking work, one piece after the other."""
+
+    def __call__(self, work: Callable[[], T], /) -> asyncio.Future[T]: ...
+
+
+class Turns(Protocol):
+    """Runs work on the event loop, a piece at a time."""
+
+    def __call__(self, work: Work[T], /) -> Awaitable[T]: ...
+
+
+@asynccontextmanager
+async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
+    """Holds a slot where the span has several points. Raises Busy if none comes free in time."""
+    if span.points == 1:
+        yield
+        return
+    try:
+        async with asyncio.timeout(seconds) if slots.locked() else nullcontext():
+            await slots.acquire()
+    except TimeoutError:
+        raise Busy("metrics.busy", "too many queries of the history are running", hint="try again") from None
+    try:
+        yield
+    finally:
+        slots.release()
+
+
+class LocalHistory:
+    """Call `begin` once, then `sample` whenever `seconds_to_sample` have passed, and `end` at last."""
+
+    def __init__(
+        self,
+        archive: Archive,
+        *,
+        clock: Clock,
+        thread: Thread,
+        turns: Turns,
+        instruments: Callable[[], Iterable[metrics.Instrument]] = metrics.instruments,
+    ) -> None:
+        self.sampler = Sampler(instruments)
+        self._archive = archive
+        self._clock = clock
+        self._thread = thread
+        self._turns = turns
+        self._instruments = instruments
+        self._timeline = Timeline(clock)
+        self._recent = Recent()
+        self._failure = ""
+        self._writing_since: float | None = None
+        self._reads = 0
+        self._ranges = asyncio.Semaphore(RANGES_AT_ONCE)
+        self._drop_after: int | None = None
+
+    @property
+    def trouble(self) -> str:
+        """Says why the disk does not take the history. It is empty when all is well."""
+        return "the disk does not answer" if self._is_hung() else self._failure
+
+    def seconds_to_sample(self) -> float:
+        return STEP - self._timeline.now() % STEP + 0.05
+
+    async def begin(self) -> None:
+        with suppress(StorageFailed, TimeoutError):
+            async with asyncio.timeout(DISK_SECONDS):
+                self._timeline.resume(*await self._thread(self._archive.timeline))
+        await self._write(self._archive.recover)
+
+    async def sample(self) -> None:
+        """Records the slot that has just ended."""
+        await self._record(last=False)
+
+    async def end(self) -> None:
+        """Records the slot that has begun, so that a stop loses nothing."""
+        await self._record(last=True)
+
+    async def tell(
+        self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
+    ) -> list[Partial]:
+        """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
+        if len(queries) * span.points > WINDOWS_MAX:
+            raise too_large(queries[0])
+        async with range_slot(self._ranges, span, deadline - self._clock.monotonic()):
+            return await self._evaluate(node, queries, span, asker_unix_ms, deadline)
+
+    async def _evaluate(
+        self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
+    ) -> list[Partial]:
+        ends = self._ends(span, asker_unix_ms)
+
+        def begun() -> list[Evaluation]:
+            made = partial(Evaluation, node=node, held=Held())
+            return [
+                made(
+                    query=q, windows=_windows(q, span, ends), newest=ends[-1] if _is_live(q, span) else self._recent.end
+                )
+                for q in queries
+            ]
+
+        evaluations = begun()
+        old = {
+            number: one
+            for number, one in enumerate(evaluations)
+            if not _is_live(one.query, span) and one.windows[0][0] <= self._recent.start
+        }
+        saved_until = await self._read(list(old.values()), span, deadline) if old else None
+        if old and saved_until is None:
+            evaluations = begun()
+        since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
+        return await self._turns(self._finish(evaluations, since, span))
+
+    async def _record(self, *, last: bool) -> None:
+        samples = await self._turns(self.sampler.take())
+        at = (int(self._timeline.now()) // STEP - (not last)) * STEP
+        if self._timeline.has_returned():
+            self._recent, self._drop_after = Recent(), at
+        at = max(at, self._recent.end - STEP)
+        await self._turns(self._recent.put(at, samples))
+        stretches, ahead = self._recent.stretches(), self._timeline.ahead
+
+        def save() -> None:
+            if self._drop_after is not None:
+                self._archive.drop_after(self._drop_after)
+                self._drop_after = None
+            self._archive.keep(stretches[:-1])
+            self._archive.append(at, samples, ahead)
+            if last:  # the journal lacks the samples that the disk refused
+                self._archive.keep(stretches)
+
+        await self._write(save)
+
+    async def _write(self, work: Callable[[], None]) -> None:
+        if self._writing_since is None:
+            self._writing_since = self._clock.monotonic()
+            written = self._thread(work)
+            written.add_done_callback(self._written)
+            await asyncio.wait([written], timeout=DISK_SECONDS)
+
+    def _is_hung(self) -> bool:
+        return self._writing_since is not None and self._clock.monotonic() - self._writing_since > HUNG_SECONDS
+
+    def _written(self, written: asyncio.Future[None]) -> None:
+        error = written.exception()
+        if error is not None and not self._failure:
+            _log.warning("the history of metrics is kept in memory only", error=str(error))
+        elif error is None and self._failure:
+            _log.info("the history of metrics is kept on disk again")
+        self._failure, self._writing_since = "" if error is None else str(error), None
+
+    def _ends(self, span: Span, asker_unix_ms: int) -> list[int]:
+        """Returns when each window ends on this node's timeline."""
+        now = self._timeline.now()
+        skew = now - asker_unix_ms / 1000
+        last = span.end_unix_ms / 1000 + (skew if abs(skew) >= SKEW_SECONDS_MIN else 0) if span.end_unix_ms else now
+        end = int(last) // STEP * STEP
+        if 0 < end - self._recent.end <= STEP:  # that sample is about to be taken
+            end = self._recent.end
+        return [end - back * span.step for back in reversed(range(span.points))]
+
+    async def _read(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
+        """Gives the evaluations what is on disk. Returns up to when that reaches, or None where the disk failed."""
+        if self._is_hung():
+            return None
+        if self._reads >= READS_MAX:
+            raise Busy("metrics.busy", "too many queries wait for the history on disk", hint="ask again in a moment")
+        self._reads += 1
+        read = self._thread(partial(self._read_on_thread, evaluations, span, deadline))
+        read.add_done_callback(self._was_read)
+        return await asyncio.shield(read)
+
+    def _was_read(self, read: asyncio.Future[int | None]) -> None:
+        self._reads -= 1
+        read.exception()  # whoever asked may be gone
+
+    def _read_on_thread(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
+        try:
+            for one in evaluations:
+                (since, first_end), until = one.windows[0], one.windows[-1][1]
+                window = first_end - since
+                resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
+                for chunk, counts_until in self._archive.chunks(one.query.metric, resolution, since, until):
+                    self._require_time(deadline)
+                    for _ in one.take(chunk, counts_until):
+                        self._require_time(deadline)
+        except StorageFailed:
+            return None
+        return self._archive.saved_until
+
+    def _require_time(self, deadline: float) -> None:
+        if self._clock.monotonic() > deadline:
+            raise DeadlineExceeded("metrics.slow", "the query took too long", hint="ask for less, or a longer step")
+
+    def _finish(self, evaluations: list[Evaluation], since: list[int], span: Span) -> Work[list[Partial]]:
+        found, values = [], 0
+        gauges = {one.name: one for one in self._instruments() if isinstance(one, metrics.Gauge)}
+        live: dict[str, Chunk] = {}
+        for number, one in enumerate(evaluations, 1):
+            metric = one.query.metric
+            if not _is_live(one.query, span):
+                for chunk in self._recent.chunks(metric, since[number - 1]):
+                    yield from one.take(chunk)
+            elif metric in gauges:
+                if metric not in live:
+                    live[metric] = Chunk(start=int(one.windows[0][1]) - STEP, step=STEP)
+                    live[metric].put(live[metric].start, gauge_sample(gauges[metric]))
+                yield from one.take(live[metric])
+            found.append((yield from one.partial()))
+            if (values := values + size(found[-1])) > VALUES_MAX:
+                raise too_large(one.query)
+            if number % 8 == 0:
+                yield
+        return found
+
+
+def _is_live(query: Query, span: Span) -> bool:
+    """Whether the query asks where a gauge stands now. It is then read at once, and no sample is waited for."""
+    return query.read is Read.VALUE and span.points == 1 and not span.end_unix_ms
+
+
+def _windows(query: Query, span: Span, ends: list[int]) -> list[tuple[float, float]]:
+    seconds = span.step if query.read is Read.VALUE else query.window_seconds or span.step
+    return [(end - seconds, end) for end in ends]

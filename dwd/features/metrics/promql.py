@@ -1,0 +1,67 @@
+"""Writes a query in PromQL, so that rules and dashboards ask Prometheus what the built-in history is asked.
+
+Prometheus gets the label `node` from its scrape configuration (`deploy/prometheus/prometheus.yml`).
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+
+from dwd.features.metrics.catalogue import declared
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.prometheus_names import prometheus_name
+from dwd.runtime.observability.query import NOW, Combine, Matcher, Query, Read
+
+_COMBINE = {Combine.SUM: "sum", Combine.MAX: "max", Combine.MIN: "min", Combine.MEAN: "avg"}
+_OVER_WINDOW = {
+    Read.MIN: "min_over_time",
+    Read.MAX: "max_over_time",
+    Read.MEAN: "avg_over_time",
+    Read.RATE: "rate",
+    Read.INCREASE: "increase",
+}
+
+
+def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (), window: str = "") -> str:
+    """Returns the expression. Raises NotFound when this process has not declared the metric.
+
+    `where` and `by` add to those of the query. `window` stands in where the query has none.
+    """
+    instrument = declared(query.metric)
+    name, labels = prometheus_name(instrument), (*by, *query.by)
+    braces = _braces((*where, *query.where))
+    ranged = f"{braces}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
+    if query.read is Read.VALUE:
+        return _grouped(_COMBINE[query.combine], labels, name + braces)
+    if isinstance(instrument, metrics.Histogram):
+        if query.read is Read.QUANTILE:
+            buckets = _grouped("sum", (*labels, "le"), f"rate({name}_bucket{ranged})")
+            return f"histogram_quantile({query.quantile:g}, {buckets})"
+        if query.read is Read.MEAN:
+            total, count = (_grouped("sum", labels, f"rate({name}_{part}{ranged})") for part in ("sum", "count"))
+            return f"({total} / {count})"
+        name += "_count"
+    return _grouped(_COMBINE[query.combine], labels, f"{_OVER_WINDOW[query.read]}({name}{ranged})")
+
+
+def selector(query: Query) -> str:
+    """Returns the selector of the query's counter or gauge. Raises NotFound as `promql` does."""
+    return prometheus_name(declared(query.metric)) + _braces(query.where)
+
+
+def duration(seconds: int) -> str:
+    """Writes seconds in the largest unit that divides them: 300 is `5m`."""
+    for unit, size in (("d", 86_400), ("h", 3_600), ("m", 60)):
+        if seconds and seconds % size == 0:
+            return f"{seconds // size}{unit}"
+    return f"{seconds}s"
+
+
+def _braces(matchers: Sequence[Matcher]) -> str:
+    text = ", ".join(f"{one.label}{one.match}{json.dumps(one.value)}" for one in matchers)
+    return f"{{{text}}}" if text else ""
+
+
+def _grouped(operator: str, labels: Sequence[str], inner: str) -> str:
+    return f"{operator} by ({', '.join(dict.fromkeys(labels))}) ({inner})" if labels else f"{operator}({inner})"

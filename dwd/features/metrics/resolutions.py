@@ -1,0 +1,133 @@
+"""The resolutions of the history, and how a finer one becomes a coarser one.
+
+Each is cut into stretches of time. Once a coarser stretch has passed, its chunks are made from the finer ones.
+So nothing coarse is held in memory, and a crash loses none of it.
+"""
+
+from __future__ import annotations
+
+import math
+import operator
+from array import array
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
+from dwd.features.metrics.columns import (
+    COUNT,
+    ENDED,
+    GAP,
+    MAX,
+    MEAN,
+    MIN,
+    SUM,
+    Chunk,
+    Column,
+    Parts,
+    gaps,
+    known,
+    last_value,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resolution:
+    """Times are in seconds. `share` is the part of the file that the resolution may keep when room is short."""
+
+    step: int
+    stretch: int
+    kept: int
+    share: float
+
+
+RESOLUTIONS = (
+    Resolution(step=10, stretch=600, kept=3 * HOUR_SECONDS, share=0.15),
+    Resolution(step=60, stretch=2 * HOUR_SECONDS, kept=15 * DAY_SECONDS, share=0.55),
+    Resolution(step=HOUR_SECONDS, stretch=2 * DAY_SECONDS, kept=400 * DAY_SECONDS, share=0.30),
+)
+FINEST = RESOLUTIONS[0]
+
+for _finer, _coarser in pairwise(RESOLUTIONS):
+    if _coarser.stretch % _finer.stretch or _finer.stretch % _coarser.step or _coarser.stretch > _finer.kept:
+        raise InvariantViolation("a resolution's stretches must be made of whole finer ones that are still kept")
+
+
+def resolution_for(step_seconds: float) -> Resolution:
+    """Returns the coarsest resolution that is fine enough."""
+    return next((resolution for resolution in reversed(RESOLUTIONS) if resolution.step <= step_seconds), FINEST)
+
+
+def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> Chunk:
+    """Makes the chunk of a stretch from the finer chunks in it. Gains are added; gauges keep min, mean and max."""
+    made = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
+    for chunk in chunks:
+        slices = _slices(chunk, made)
+        for labels, parts in chunk.series.items():
+            into = made.series.setdefault(labels, {})
+            for part, column, reduce, fold in _reductions(parts):
+                _reduce(into.setdefault(part, gaps(made.slots)), column, slices, reduce, fold)
+            if MEAN in parts:
+                _mark_ends(into.setdefault(ENDED, gaps(made.slots)), parts, slices)
+    for parts in made.series.values():
+        _finish(parts)
+    return made
+
+
+_Reduce = Callable[[Sequence[float]], float]
+_Fold = Callable[[float, float], float]
+
+
+def _slices(fine: Chunk, coarse: Chunk) -> list[tuple[int, slice]]:
+    """Returns each coarse slot that the fine chunk touches, with the fine slots in it."""
+    factor, offset = coarse.step // fine.step, (fine.start - coarse.start) // fine.step
+    touched = range(offset // factor, min(coarse.slots, -(-(offset + fine.slots) // factor)))
+    return [(slot, slice(max(0, slot * factor - offset), (slot + 1) * factor - offset)) for slot in touched]
+
+
+def _reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
+    if MEAN not in parts:
+        return [(part, column, sum, operator.add) for part, column in parts.items()]
+    means = parts[MEAN]
+    return [
+        (MEAN, means, sum, operator.add),
+        (COUNT, means, len, operator.add),
+        (MIN, parts.get(MIN, means), min, min),
+        (MAX, parts.get(MAX, means), max, max),
+    ]
+
+
+def _reduce(into: Column, column: Column, slices: list[tuple[int, slice]], reduce: _Reduce, fold: _Fold) -> None:
+    for slot, inside in slices:
+        if values := known(column[inside]):
+            into[slot] = reduce(values) if math.isnan(into[slot]) else fold(into[slot], reduce(values))
+
+
+def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> None:
+    for slot, inside in slices:
+        if not math.isnan(last_value(parts, inside.stop - 1)):
+            into[slot] = GAP
+        elif known(parts[MEAN][inside]):
+            into[slot] = 1
+
+
+def _finish(parts: Parts) -> None:
+    """Turns the sums of a gauge into means. Noisy fractions keep seven digits, which halves their size on disk."""
+    if SUM in parts:
+        parts[SUM] = _rounded(parts[SUM])
+    if MEAN not in parts:
+        return
+    if not known(parts[ENDED]):
+        del parts[ENDED]
+    counts = parts.pop(COUNT)
+    if parts[MIN].tobytes() == parts[MAX].tobytes():
+        parts[MEAN] = parts.pop(MIN)
+        del parts[MAX]
+    else:
+        means = _rounded(array("d", map(operator.truediv, parts[MEAN], counts)))
+        parts[MEAN] = array("d", map(min, map(max, means, parts[MIN]), parts[MAX]))
+
+
+def _rounded(column: Column) -> Column:
+    return array("d", array("f", column))

@@ -1,0 +1,1 @@
+"""The Runbooks service, and the calls that a runbook makes to the admin API."""

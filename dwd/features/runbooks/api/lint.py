@@ -1,0 +1,118 @@
+"""Knows the verbs of this release, and lints runbooks against them. It needs no node, so dwctl uses it too."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache, partial
+from importlib import import_module
+from pkgutil import iter_modules
+from typing import Any
+
+from google.api import annotations_pb2
+from google.protobuf import descriptor_pool, json_format, message_factory
+
+from dwd.api.admin.job_access import JOBS
+from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.base.errors import InvalidArgument
+from dwd.features.runbooks.core.admin_port import Method, Verbs
+from dwd.features.runbooks.core.language import lint
+from dwd.features.runbooks.core.model import Runbook, Step
+from dwd.features.runbooks.core.templates import as_text
+from dwd.features.runbooks.library import source_of
+from dwd.pb.admin import v1
+from dwd.pb.admin.v1 import runbooks_pb2 as pb
+
+WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
+"""A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's secret."""
+READING = frozenset(
+    {
+        "ClusterSettings/PlanSettings",
+        "Admin/ListNeighbours",
+        "Admin/ListObjects",
+        "Admin/StatObject",
+        "Browsing/ListObjectVersions",
+        "BucketAccess/ExplainAccess",
+        "Consensus/PlanRecovery",
+        "Jobs/PlanJob",
+        "Validation/TestBucketRules",
+        "Validation/TestField",
+    }
+)
+"""Methods that change nothing, beside those that the REST API offers with GET."""
+
+
+@cache
+def known_verbs() -> Verbs:
+    for module in iter_modules(v1.__path__, f"{v1.__name__}."):
+        if module.name.endswith("_pb2"):
+            import_module(module.name)
+    methods = {}
+    for full, access in METHODS.items():
+        name = full.removeprefix(PREFIX)
+        found = _described(name)
+        if access.roles and not (found.client_streaming or found.server_streaming or name.startswith(WITHHELD)):
+            methods[name] = Method(
+                fields=frozenset(found.input_type.fields_by_name),
+                answers=frozenset(found.output_type.fields_by_name),
+                reads=name in READING or bool(found.GetOptions().Extensions[annotations_pb2.http].get),
+                validate=partial(request_of, name),
+            )
+    return Verbs(jobs=frozenset(JOBS), methods=methods)
+
+
+def linted(choice: pb.RunbookChoice) -> pb.RunbookInfo:
+    """Describes the runbook, or lists its problems. Raises NotFound."""
+    book, problems = lint(source := chosen_source(choice), known_verbs())
+    if book is None:
+        return pb.RunbookInfo(problems=[pb.RunbookProblem(line=one.line, message=one.message) for one in problems])
+    return info_of(book, source)
+
+
+def chosen_source(choice: pb.RunbookChoice) -> str:
+    return source_of(choice.name) if choice.name else choice.source
+
+
+def info_of(book: Runbook, source: str = "") -> pb.RunbookInfo:
+    parameters = [
+        pb.RunbookParameter(
+            name=one.name,
+            type=one.type,
+            description=one.description,
+            required=one.required,
+            is_secret=one.secret,
+            default_value=as_text(one.default),
+        )
+        for one in book.parameters
+    ]
+    return pb.RunbookInfo(
+        name=book.name,
+        summary=book.summary,
+        description=book.description,
+        parameters=parameters,
+        outline=_outline(book.steps, "", ""),
+        source=source,
+    )
+
+
+def _outline(steps: Iterable[Step], indent: str, label: str) -> Iterator[str]:
+    for step in steps:
+        loop, condition = step.for_each and f"for each of {step.for_each}", step.condition and f"if {step.condition}"
+        yield f"{indent}{label}{step.id}: " + " ".join(filter(None, (step.action, step.verb, loop, condition)))
+        for inner, word in ((step.children, ""), (step.on_failure, "on failure, "), (step.undo, "to undo, ")):
+            yield from _outline(inner, f"{indent}  ", word)
+
+
+def _described(method: str) -> Any:
+    service, _, name = method.partition("/")
+    return descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service).methods_by_name[name]
+
+
+def request_of(method: str, request: Mapping[str, Any]) -> Any:
+    message = message_factory.GetMessageClass(_described(method).input_type)()
+    for name, value in request.items():
+        try:
+            json_format.ParseDict({name: value}, message)
+        except (json_format.Error, ValueError, TypeError):  # its text quotes the value, which may be secret
+            hint = "/api/v1/openapi.json describes the request"
+            raise InvalidArgument("runbook.request", f"{method} takes no such value for {name}", hint=hint) from None
+    return message

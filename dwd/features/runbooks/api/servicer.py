@@ -1,0 +1,245 @@
+"""The Runbooks service: messages in, messages out; the work stands in `dwd.features.runbooks`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+import grpc
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.filters import no_match
+from dwd.base.errors import Conflict, NotFound, SafetyRefused
+from dwd.base.ids import JobId, job_name, parse_job_name, stamp_ms
+from dwd.features.runbooks.api.lint import chosen_source, info_of, linted
+from dwd.features.runbooks.api.local_admin import person_behind
+from dwd.features.runbooks.core import replies
+from dwd.features.runbooks.core.admin_port import Actor
+from dwd.features.runbooks.core.model import JOB_KIND, Entry, Reply, Runbook
+from dwd.features.runbooks.core.parameters import bind
+from dwd.features.runbooks.core.secrecy import revealed, scrubbed
+from dwd.features.runbooks.core.templates import as_text
+from dwd.features.runbooks.dry_run import DryRun
+from dwd.features.runbooks.journal import Journal, Run, key_of
+from dwd.features.runbooks.library import load, require_known_spellings, shipped
+from dwd.features.runbooks.thread_pool import in_pool
+from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import runbooks_pb2 as pb
+from dwd.pb.admin.v1 import runbooks_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+Rule = Callable[[Entry, Actor, Actor, Reply], Entry]
+READERS_MAX = 2
+"""So many runbooks of callers are linted or rehearsed at once: each takes a thread."""
+DETAILS_BYTES_MAX = 2 * 1024 * 1024
+OWN_FILE = " (own file)"
+"""Tells approvers that a runbook only has the name of a shipped one."""
+_log = structlog.get_logger("dwd.admin")
+
+
+class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._readers = asyncio.Semaphore(READERS_MAX)
+        self._shipped: list[pb.RunbookInfo] = []
+        """They never change, and reading all of them takes longer than a page of the console may."""
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        runbooks_pb2_grpc.add_RunbooksServicer_to_server(self, server)
+
+    async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
+        if not self._shipped:
+            async with self._readers:
+                self._shipped = [info_of(await load(self._context.dr, one)) for one in shipped().values()]
+        return pb.ListRunbooksReply(runbooks=self._shipped)
+
+    async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
+        async with self._readers:
+            return await in_pool(linted, request)
+
+    async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
+        parts, peer = self._context.dr, peer_of(context)
+        # Control is not asked, so that a dry run works without a quorum.
+        actor = Actor(
+            name=str(peer), role=self._context.role_of(peer), person=person_behind(parts.meta.view, str(peer))
+        )
+        async with self._readers:
+            book, run, secrets = await self._ordered(request, actor)
+            rehearsal = DryRun(parts, self._context.regions.webhooks, actor, secrets)
+            entries, failure = await rehearsal.of(book, run.parameters)
+        found = _run(run, None)
+        found.state, found.outcome = "failed" if failure else "done", failure
+        found.steps.extend(_steps(entries, "", detailed=True))
+        return found
+
+    async def StartRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
+        parts = self._context.dr
+        book, run, secrets = await self._ordered(request, await parts.admin().identify(str(peer_of(context))))
+        if book.has_scripts and not request.allow_scripts:
+            message = f"{book.name} runs scripts on your machine"
+            raise SafetyRefused("runbook.scripts", message, hint="read them, then say --allow-scripts")
+        job = await Journal(parts).start(run, secrets)
+        return pb.RunbookRun(job=job_name(job), runbook=run.runbook, state="queued", started_by=run.starter.name)
+
+    async def ListRunbookRuns(self, request: pb.ListRunbookRunsRequest, context: Context) -> pb.ListRunbookRunsReply:
+        found = [
+            _run(run, None if run.state else await self._row(run.job))
+            async for kept in Journal(self._context.dr).runs.each()
+            if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
+        ]
+        if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
+            raise no_match(f"no runbook can be called {request.runbook[:64]!r}", "give its name, not its file")
+        return pb.ListRunbookRunsReply(runs=found[::-1])
+
+    async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
+        journal, job = Journal(self._context.dr), parse_job_name(request.job)
+        row, kept = await self._row(job), await journal.runs.find(key_of(job))
+        if kept is None:
+            if row is None:
+                raise _no_run(job)
+            return _unrecorded(row)
+        found = _run(kept.value, row)
+        found.source = "" if request.brief else kept.value.source
+        entitled = self._context.role_of(peer_of(context)) >= kept.value.starter.role
+        entries = [replies.with_last_words(one) if entitled else one for one in await journal.entries(job)]
+        found.steps.extend(_steps(entries, found.job, detailed=entitled and not request.brief))
+        children = {job_name(one.job): one for one in self._context.jobs.live()}
+        for step in found.steps:
+            if child := children.get(step.job):
+                step.text, step.next = child.blocker or child.step_name, f"see `dwctl job watch {step.job}`"
+        return found
+
+    async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
+        return _step(await self._say(request, context, replies.APPROVAL, replies.approved), request.job)
+
+    async def AnswerRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
+        return _step(await self._say(request, context, replies.ANSWER, replies.answered), request.job)
+
+    async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
+        entry = await self._say(request, context, replies.SCRIPT, replies.claimed)
+        secrets = await Journal(self._context.dr).secrets(parse_job_name(request.job))
+        return pb.RunbookScript(
+            script=entry.text,
+            attempt=entry.tried_unix_ms,
+            environment={name: as_text(value) for name, value in revealed(entry.input, secrets).items()},
+            seconds=(entry.tried_unix_ms + entry.timeout_ms - self._context.clock.unix_ms()) / 1000,
+        )
+
+    async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
+        return _step(await self._say(request, context, replies.SCRIPT, replies.reported), request.job)
+
+    async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
+        return _step(await self._say(request, context, replies.SCRIPT, replies.abandoned), request.job)
+
+    async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
+        source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
+        book = await load(self._context.dr, source)
+        require_known_spellings(self._context.dr, book, {})
+        values, secrets = bind(book, dict(request.parameters), dict(request.secrets))
+        name = book.name if shipped().get(book.name, source) == source else book.name + OWN_FILE
+        return book, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
+
+    async def _say(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
+        parts, job = self._context.dr, parse_job_name(word.job)
+        journal, row = Journal(parts), await self._row(job)
+        if (kept := await journal.runs.find(key_of(job))) is None:
+            raise _no_run(job)
+        entries = await journal.entries(job)
+        paths = [one.path for one in entries if replies.wanted(one) == want]
+        if not paths and want == replies.ANSWER:
+            paths = [one.path for one in entries if replies.is_handed_out(one)]
+        if row is None or row.over or (not word.step and len(paths) != 1):
+            message = f"say with --step which of {', '.join(paths)}" if paths[1:] else f"{word.job} waits for no {want}"
+            raise Conflict("runbook.not_waiting", message, hint=f"see `dwctl runbook status {word.job}`")
+        if rule is replies.claimed and row.state is JobState.PAUSED:
+            raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"see `dwctl job resume {word.job}`")
+        of_script = want == replies.SCRIPT
+        actor = await parts.admin().identify(str(peer_of(context)), since=row.created if of_script else None)
+        text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
+        now, starter = parts.clock.unix_ms(), kept.value.starter
+        reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
+        entry = await journal.amend(
+            job, word.step or paths[0], lambda one: rule(replies.of_attempt(one, word.attempt), starter, actor, reply)
+        )
+        _log.info("runbook step answered", job=word.job, step=entry.path, what=want, by=actor.name, agrees=reply.agrees)
+        return entry
+
+    async def _row(self, job: JobId) -> JobRow | None:
+        with suppress(NotFound):
+            row = await self._context.jobs.get(job, deadline=self._context.deadline())
+            if row.kind == JOB_KIND:
+                return row
+        return None
+
+
+def _no_run(job: JobId) -> NotFound:
+    return NotFound("runbook.no_run", f"no run {job_name(job)} is recorded", hint="see `dwctl runbook history`")
+
+
+def _run(run: Run, row: JobRow | None) -> pb.RunbookRun:
+    return pb.RunbookRun(
+        job=job_name(run.job) if run.job else "",
+        runbook=run.runbook,
+        state=run.state or (row.state.name.lower() if row else "failed"),
+        over=bool(run.state) or row is None or row.over,
+        outcome=run.outcome or (row.error if row else ""),
+        started_by=run.starter.name,
+        began_unix_ms=run.began_unix_ms,
+        ended_unix_ms=run.ended_unix_ms,
+        parameters={name: as_text(value) for name, value in run.parameters.items()},
+    )
+
+
+def _unrecorded(row: JobRow) -> pb.RunbookRun:
+    return pb.RunbookRun(
+        job=job_name(row.job),
+        runbook=next(one.value for one in row.arguments if one.name == "runbook"),
+        state=row.state.name.lower(),
+        over=row.over,
+        outcome=row.error or row.result,
+        started_by=row.asked_by,
+        began_unix_ms=stamp_ms(row.created),
+    )
+
+
+def _steps(entries: Iterable[Entry], job: str, *, detailed: bool) -> Iterator[pb.RunbookStep]:
+    room = DETAILS_BYTES_MAX if detailed else 0
+    for entry in entries:
+        step = _step(entry, job)
+        if room > 0:
+            step.input_json, step.output_json = json.dumps(entry.input), json.dumps(entry.output)
+            room -= step.ByteSize()
+        yield step
+
+
+def _step(entry: Entry, job: str) -> pb.RunbookStep:
+    move = replies.next_move(entry, job)
+    return pb.RunbookStep(
+        step=entry.path,
+        action=entry.action,
+        verb=entry.verb,
+        title=entry.title,
+        state=entry.state,
+        began_unix_ms=entry.began_unix_ms,
+        ended_unix_ms=entry.ended_unix_ms,
+        text=entry.text,
+        error=entry.error,
+        earlier=entry.earlier,
+        replies=[
+            pb.RunbookReply(by=one.by, person=one.person, unix_ms=one.unix_ms, agrees=one.agrees, text=one.text)
+            for one in entry.replies
+        ],
+        job=job_name(entry.job) if entry.job else "",
+        wants=replies.wanted(entry) if move and not replies.is_handed_out(entry) else "",
+        next=move,
+        choices=replies.choices(entry) if move else (),
+    )

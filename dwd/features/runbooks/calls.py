@@ -1,0 +1,53 @@
+"""What a run and a dry run do alike: calling a method, and finding a webhook."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext
+from typing import Any
+
+from dwd.base.errors import DeadlineExceeded, DwError, NotFound, OutcomeUnknown
+from dwd.features.runbooks.core.admin_port import Actor, AdminPort
+from dwd.features.runbooks.core.interpreter import Task
+from dwd.features.runbooks.core.model import Action
+from dwd.features.runbooks.core.secrecy import concealed, revealed, scrubbed
+from dwd.meta.core.fencing import Fence
+from dwd.meta.fence_scope import fenced_by
+from dwd.objects.notifications.webhook import Webhook
+
+CALL_SECONDS = 60.0
+Webhooks = Callable[[str], Webhook | None]
+
+
+async def call(
+    admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str], fence: Fence | None = None
+) -> tuple[Any, dict[str, str]]:
+    """Returns the answer with handles for its secrets, and those. Raises what the method raises, DeadlineExceeded."""
+    step, found = task.step, dict[str, str]()
+    try:
+        async with asyncio.timeout((step.action is Action.DO and step.timeout_ms / 1000) or CALL_SECONDS):
+            with fenced_by(fence) if fence else nullcontext():
+                answer = await admin.call(actor, step.verb, revealed(task.input, secrets))
+    except TimeoutError:
+        raise DeadlineExceeded("runbook.timeout", f"{step.verb} did not answer in time") from None
+    except DwError:
+        raise
+    except Exception as error:  # noqa: BLE001 - a defect of one method must not keep the run from being undone
+        raise OutcomeUnknown("runbook.defect", f"{step.verb} met a defect: {type(error).__name__}") from None
+    return concealed(answer, task.path, found), found
+
+
+def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
+    """Returns None for a step that only logs. A runbook names a remote, never an address. Raises NotFound."""
+    if not (name := str(task.input["to"])):
+        return None
+    found = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None
+    if found is None:
+        raise NotFound("runbook.no_webhook", f"{name[:64]!r} names no remote", hint="see `dwctl remote add`")
+    return found
+
+
+def told(error: DwError, secrets: Mapping[str, str]) -> str:
+    return scrubbed(f"{error.message}; {error.hint}" if error.hint else error.message, secrets)

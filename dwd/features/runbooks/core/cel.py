@@ -1,0 +1,212 @@
+"""Parses and evaluates CEL within bounds. Loading this takes long, so it is imported at first use.
+
+Every node of the syntax tree costs fuel, and so does every operand by its size. That bounds time and memory alike, and
+an expression that runs out on one node runs out on all.
+
+Hazard: the library hands operators to Python, where `'a' * 9999999999` means something, and it quotes errors inside
+errors, which doubles their length each time. Both are shut off here.
+"""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from typing import Any
+
+import re2
+from celpy import celtypes
+from celpy.adapter import json_to_cel
+from celpy.celparser import CELParseError, CELParser
+from celpy.evaluation import Activation, CELEvalError, Evaluator, base_functions
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import format_bytes
+from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
+
+CHARACTERS_MAX = 1_000
+BACKSLASHES_MAX = 12
+"""The library's pattern for strings takes twice as long with each one, where the closing quote is missing."""
+DEPTH_MAX = 130
+FUEL = 200_000
+ERROR_FUEL = 200
+BREATH_FUEL = 200
+PATTERN_BYTES_MAX = 128 * 1024
+"""Bounds a compiled pattern. The library allows 8 MiB, and keeps 128 of them."""
+MATCHED_CHARACTERS_MAX = 8 * 1024
+CHARACTERS_A_FUEL = 16
+MACROS = frozenset({"all", "exists", "exists_one", "filter", "map"})
+FUNCTIONS = frozenset(
+    {"contains", "double", "endsWith", "has", "human_bytes", "int", "matches", "size", "startsWith", "string"}
+)
+
+
+@lru_cache(maxsize=256)
+def references(text: str) -> frozenset[tuple[str, str]]:
+    """Returns each free variable with the field that is taken of it, if any. Raises InvalidArgument."""
+    return frozenset(_references(_parsed(text), frozenset(), 0))
+
+
+def evaluate(text: str, variables: Mapping[str, Any]) -> Any:
+    """Returns the value as JSON has it. Raises InvalidArgument."""
+    try:
+        values = {name: json_to_cel(value) for name, value in variables.items()}
+        return _plain(_Metered(_parsed(text), Activation(functions=_OWN), _Fuel()).evaluate(values))
+    except Exception as error:  # noqa: BLE001 - the library lets through whatever Python's operators raise
+        raise _refused(f"`{text[:80]}` has no value: {_reason(error)}") from None
+
+
+class _Fuel:
+    def __init__(self) -> None:
+        self._left = FUEL
+
+    def burn(self, fuel: int) -> None:
+        if self._left % BREATH_FUEL < fuel:
+            YIELD_HOOK.get()()
+        self._left -= fuel
+        if self._left < 0:
+            raise RuntimeError("it takes too much time or memory")
+
+    def weigh(self, value: object) -> None:
+        self.burn(1 + len(value) // CHARACTERS_A_FUEL if isinstance(value, str | bytes) else 1)
+        if isinstance(value, list | tuple | dict):
+            for part in value.items() if isinstance(value, dict) else value:
+                self.weigh(part)
+
+
+class _Metered(Evaluator):
+    def __init__(self, ast: Any, activation: Activation, tank: _Fuel) -> None:
+        super().__init__(ast, activation)
+        self._tank = tank
+
+    def sub_evaluator(self, ast: Any) -> Evaluator:
+        return _Metered(ast, self.activation, self._tank)
+
+    def build_ss_macro_eval(self, child: Any) -> Callable[[Any], Any]:
+        inner = self.build_macro_eval(child)
+
+        def judge(item: Any) -> Any:
+            verdict = inner(item)
+            if not isinstance(verdict, bool | celtypes.BoolType):
+                raise TypeError("all and exists need true or false")
+            return celtypes.BoolType(verdict)
+
+        return judge
+
+    def _visit_tree(self, tree: Any) -> Any:
+        self._tank.burn(1)
+        value = super()._visit_tree(tree)
+        if isinstance(value, CELEvalError):
+            self._tank.burn(ERROR_FUEL)
+            return CELEvalError(_reason(value))
+        if tree.data == "unary":
+            self._tank.weigh(value)
+        elif tree.data == "member" and isinstance(value, str | list):
+            self._tank.burn(len(value) // CHARACTERS_A_FUEL)
+        return celtypes.BoolType(value) if isinstance(value, bool) else value
+
+
+@lru_cache(maxsize=256)
+def _parsed(text: str) -> Any:
+    if len(text) > CHARACTERS_MAX or text.count("\\") > BACKSLASHES_MAX:
+        raise _refused(f"an expression has at most {CHARACTERS_MAX} characters and {BACKSLASHES_MAX} backslashes")
+    YIELD_HOOK.get()()
+    try:
+        return CELParser().parse(text)
+    except CELParseError as error:
+        raise _refused(f"the expression is not CEL, see its character {error.column or 1}") from None
+
+
+def _references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[str, str]]:
+    if depth > DEPTH_MAX:
+        raise _refused("the expression is nested too deeply")
+    children = [child for child in tree.children if not isinstance(child, str)]
+    word = next((str(child) for child in tree.children if isinstance(child, str)), "")
+    if tree.data in {"dot_ident", "dot_ident_arg", "member_object"}:
+        raise _refused("expressions know neither packages nor messages")
+    if name := _name(children[0] if tree.data == "member_dot" else tree):
+        if name not in bound:
+            yield name, word if tree.data == "member_dot" else ""
+    elif tree.data == "member_dot_arg" and word in MACROS:
+        arguments = children[1].children if children[1:] else []
+        if len(arguments) != 2 or not _name(arguments[0]):
+            raise _refused(f"{word} takes a name and an expression")
+        yield from _references(children[0], bound, depth + 1)
+        yield from _references(arguments[1], bound | {_name(arguments[0])}, depth + 1)
+    elif tree.data in {"member_dot_arg", "ident_arg"} and word not in FUNCTIONS:
+        raise _refused(f"there is no function {word}")
+    else:
+        for child in children:
+            yield from _references(child, bound, depth + 1)
+
+
+def _name(tree: Any) -> str:
+    """Returns the name that a tree consists of; it is empty for any other tree."""
+    while not isinstance(tree, str) and len(tree.children) == 1 and tree.data != "list_lit":
+        if tree.data == "ident":
+            return str(tree.children[0])
+        tree = tree.children[0]
+    return ""
+
+
+def _plain(value: Any) -> Any:
+    if value is None:
+        return None
+    if isinstance(value, bool | celtypes.BoolType):
+        return bool(value)
+    if isinstance(value, list):
+        return [_plain(item) for item in value]
+    if isinstance(value, dict):
+        return {str(key): _plain(item) for key, item in value.items()}
+    if isinstance(value, str):
+        return value.encode().decode()
+    if isinstance(value, int | float):
+        return int(value) if isinstance(value, int) else float(value)
+    raise TypeError("JSON has no such type")
+
+
+def _of_numbers(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    def apply(left: Any, right: Any) -> Any:
+        if not all(isinstance(one, int | float | CELEvalError) for one in (left, right)):
+            raise TypeError("no such overload")
+        return operation(left, right)
+
+    return apply
+
+
+def _with_null(name: str, of_null: Callable[[Any, Any], bool]) -> Callable[[Any, Any], Any]:
+    """Lets any value be compared with null, as the specification does."""
+
+    def apply(left: Any, right: Any) -> Any:
+        if (left is None or right is None) and not any(isinstance(one, CELEvalError) for one in (left, right)):
+            return of_null(left, right)
+        return base_functions[name](left, right)
+
+    return apply
+
+
+def _matches(text: str, pattern: str) -> Any:
+    if max(len(text), len(pattern)) > MATCHED_CHARACTERS_MAX:
+        raise RuntimeError(f"matches takes at most {MATCHED_CHARACTERS_MAX} characters")
+    YIELD_HOOK.get()()
+    options = re2.Options()
+    options.max_mem, options.log_errors, options.never_capture = PATTERN_BYTES_MAX, False, True
+    return celtypes.BoolType(re2.search(str(pattern), str(text), options) is not None)
+
+
+def _reason(error: Exception) -> str:
+    return str(error.args[0] if error.args else type(error).__name__)[:160]
+
+
+def _refused(message: str) -> InvalidArgument:
+    return InvalidArgument("runbook.expression", message)
+
+
+_OWN: dict[str, Any] = {
+    "_==_": _with_null("_==_", operator.is_),
+    "_!=_": _with_null("_!=_", operator.is_not),
+    "_*_": _of_numbers(operator.mul),
+    "_%_": _of_numbers(operator.mod),
+    "matches": _matches,
+    "human_bytes": lambda count: celtypes.StringType(format_bytes(int(count))),
+}

@@ -1,0 +1,269 @@
+"""Says what a run does next, from its runbook and the records of its steps alone.
+
+There is no program counter. Each turn walks the runbook from its beginning, past the steps that have ended, so any
+node that reads the records comes to the same place.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import Any
+
+from dwd.base.errors import InvalidArgument
+from dwd.features.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clipped
+from dwd.features.runbooks.core.secrecy import require_placed
+from dwd.features.runbooks.core.templates import (
+    UNKNOWN,
+    Unforeseen,
+    Variables,
+    as_text,
+    filled,
+    for_people,
+    holds,
+    value_of,
+)
+
+ITEMS_MAX = 100
+PLACES_MAX = 500
+"""Bounds the steps that all loops of a run make together."""
+TITLE_BYTES_MAX = 200
+TEXT_BYTES_MAX = 4 * 1024
+ERROR_BYTES_MAX = 500
+OUTPUT_BYTES_MAX = 24 * 1024
+PATIENCE_MS = {Action.APPROVE: 86_400_000, Action.ASK: 86_400_000, Action.RUN: 3_600_000}
+"""How long steps wait for people where the runbook does not say."""
+
+
+class Mode(Enum):
+    RUN = auto()
+    CANCEL = auto()
+    REHEARSE = auto()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Task:
+    """A step at one place of a run, with its input filled in. One that has a `verdict` is only to be recorded."""
+
+    path: str
+    step: Step
+    variables: Variables
+    title: str = ""
+    text: str = ""
+    input: Mapping[str, Any] = field(default_factory=dict)
+    items: tuple[Any, ...] = ()
+    verdict: State | None = None
+    error: str = ""
+    stop: bool = False
+    """It has begun, and the run was cancelled."""
+
+    def entry(self, number: int, now_ms: int) -> Entry:
+        """Returns the first record of the step."""
+        return Entry(
+            path=self.path,
+            number=number,
+            action=self.step.action,
+            verb=self.step.verb,
+            title=self.title,
+            state=self.verdict or State.RUNNING,
+            began_unix_ms=now_ms,
+            tried_unix_ms=now_ms,
+            timeout_ms=self.step.timeout_ms or PATIENCE_MS.get(self.step.action, 0),
+            ended_unix_ms=now_ms if self.verdict else 0,
+            input=self.input,
+            text=self.text,
+            error=self.error,
+        )
+
+    @property
+    def arguments(self) -> dict[str, str]:
+        """Returns the input as the arguments of a job, without the empty ones."""
+        return {name: as_text(value) for name, value in self.input.items() if value is not None and value != ""}
+
+    def judged(self, entry: Entry, result: Any) -> Entry:
+        """Returns the record of the step once its verb has answered. What was done stays done, whatever is wrong with
+        `say` and `keep`: else it would be tried again, and never undone.
+        """
+        step, variables = self.step, {**self.variables, "result": result}
+        entry = replace(entry, state=State.DONE, error="")
+        try:
+            if step.expect and not holds(step.expect, variables):
+                entry = failed(entry, f"expected {step.expect}")
+            output = value_of(step.keep, variables) if step.keep else result
+            if len(json.dumps(output)) > OUTPUT_BYTES_MAX:
+                output = "too large to record: choose a part with `keep`"
+            entry = replace(entry, output=output)
+            return replace(entry, text=clipped(for_people(step.say, variables) or entry.text, TEXT_BYTES_MAX))
+        except Unforeseen as error:
+            return replace(entry, state=State.UNSURE, error=error.message)
+        except InvalidArgument as error:
+            state = State.FAILED if step.action is Action.CHECK else State.DONE
+            return replace(entry, state=state, error=entry.error or error.message)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Turn:
+    """What may be worked on now, side by side. Without tasks the run is over."""
+
+    tasks: tuple[Task, ...]
+    failure: str = ""
+    undone: int = 0
+    not_undone: tuple[str, ...] = ()
+
+
+def failed(entry: Entry, why: str) -> Entry:
+    return replace(entry, state=State.FAILED, error=clipped(why, ERROR_BYTES_MAX))
+
+
+def in_doubt(entry: Entry, why: str) -> Entry:
+    return replace(failed(entry, f"nobody knows whether it took effect: {why}"), state=State.DOUBTFUL)
+
+
+class Interpreter:
+    """Interprets one run. It remembers the values of expressions, which never change."""
+
+    def __init__(self, book: Runbook, parameters: Mapping[str, Any], *, run: str, by: str) -> None:
+        self._book = book
+        self._room = PLACES_MAX // max(1, _looped(book.steps))
+        self._variables = {"params": parameters, "run": {"id": run, "by": by}}
+        self._prepared: dict[str, Task] = {}
+
+    def turn(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
+        forward = _Walk(entries, self._prepared, mode)
+        failure = forward.sequence(self._book.steps, "", {**self._variables, "steps": {}}, self._room) or ""
+        if forward.tasks or mode is Mode.REHEARSE or not (failure or mode is Mode.CANCEL):
+            return Turn(tasks=tuple(forward.tasks), failure=failure)
+        back, troubles = _Walk(entries, self._prepared, Mode.RUN), [*forward.foreign]
+        for step, indices, variables, room in reversed(forward.undoable):
+            trouble = back.sequence(step.undo, indices, variables, room)
+            if trouble is None:
+                return Turn(tasks=tuple(back.tasks), failure=failure)
+            troubles.append(trouble)
+        unknown = [f"{one.path}: {one.error}" for one in entries.values() if one.state is State.ABANDONED]
+        return Turn(
+            tasks=(), failure=failure, undone=troubles.count(""), not_undone=(*unknown, *filter(None, troubles))
+        )
+
+
+class _Walk:
+    """One pass. Its methods return None while their steps are not over, else why they failed, or an empty text.
+
+    `room` is how many items a loop at that place may have.
+    """
+
+    def __init__(self, entries: Mapping[str, Entry], prepared: dict[str, Task], mode: Mode) -> None:
+        self._entries, self._prepared, self._mode = entries, prepared, mode
+        self.tasks: list[Task] = []
+        self.foreign: list[str] = []
+        self.undoable: list[tuple[Step, str, Variables, int]] = []
+
+    def sequence(self, steps: tuple[Step, ...], indices: str, variables: Variables, room: int) -> str | None:
+        first = ""
+        for step in steps:
+            outcome = self._step(step, indices, variables, room)
+            if self._halts(outcome):
+                return outcome
+            first = first or outcome or ""
+        return first
+
+    def _halts(self, outcome: str | None) -> bool:
+        return outcome is None or (bool(outcome) and self._mode is not Mode.REHEARSE)
+
+    def _step(self, step: Step, indices: str, variables: Variables, room: int) -> str | None:
+        task = self._task(step, indices, variables, room)
+        if task.items:
+            return self._loop(task, indices, room // len(task.items))
+        if task.verdict or not step.children:
+            outcome = self._leaf(task, indices, variables, room)
+        elif step.action is Action.STEPS:
+            outcome = self.sequence(step.children, indices, variables, room)
+        else:
+            outcomes = [self._step(child, indices, variables, room) for child in step.children]
+            outcome = None if None in outcomes else next(filter(None, outcomes), "")
+        handlers = step.on_failure if outcome and self._mode is not Mode.REHEARSE else ()
+        if self.sequence(handlers, indices, {**variables, "error": outcome}, room) is None:
+            return None
+        return "" if outcome and step.optional else outcome
+
+    def _loop(self, task: Task, indices: str, room: int) -> str | None:
+        body, first = replace(task.step, for_each=""), ""
+        for index, item in enumerate(task.items):
+            outcome = self._step(body, f"{indices}.{index}", {**_copy(task.variables), "item": item}, room)
+            if self._halts(outcome):
+                return outcome
+            first = first or outcome or ""
+        return first
+
+    def _leaf(self, task: Task, indices: str, variables: Variables, room: int) -> str | None:
+        entry, step = self._entries.get(task.path), task.step
+        if entry is None or entry.state in OPEN:
+            if entry is not None or self._mode is not Mode.CANCEL:
+                self.tasks.append(replace(task, stop=self._mode is Mode.CANCEL))
+            return None
+        if entry.state in {State.CANCELLED, State.ABANDONED}:
+            return None
+        if entry.state is State.DONE:
+            variables["steps"][step.id] = entry.output
+            if step.undo and entry.joined:
+                self.foreign.append(f"{task.path}: its job was under way already")
+            elif step.undo:
+                self.undoable.append((step, indices, _copy(variables), room))
+        elif self._mode is Mode.REHEARSE and entry.state is not State.SKIPPED:
+            variables["steps"].update(dict.fromkeys(_ids(step), UNKNOWN))
+        return f"{task.path}: {entry.error}" if entry.state is State.FAILED else ""
+
+    def _task(self, step: Step, indices: str, variables: Variables, room: int) -> Task:
+        path = step.id + indices
+        if path not in self._prepared:
+            task = Task(path=path, step=step, variables=_copy(variables), title=_title(step, variables))
+            try:
+                task = _with_items(task, room) if step.for_each else _with_input(task)
+            except InvalidArgument as error:
+                verdict = State.UNSURE if isinstance(error, Unforeseen) else State.FAILED
+                task = replace(task, verdict=verdict, error=error.message)
+            self._prepared[path] = task
+        return self._prepared[path]
+
+
+def _title(step: Step, variables: Variables) -> str:
+    try:
+        return clipped(for_people(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
+    except InvalidArgument:
+        return ""
+
+
+def _with_items(task: Task, room: int) -> Task:
+    items, most = value_of(task.step.for_each, task.variables), min(ITEMS_MAX, room)
+    if not isinstance(items, list) or len(items) > most:
+        raise InvalidArgument("runbook.for_each", f"for_each takes a list of at most {most} items here")
+    return replace(task, items=tuple(items), verdict=None if items else State.SKIPPED)
+
+
+def _with_input(task: Task) -> Task:
+    step, variables = task.step, task.variables
+    if step.condition and not holds(step.condition, variables):
+        return replace(task, verdict=State.SKIPPED)
+    given, text = filled(dict(step.given), variables), step.subject
+    if step.verb:
+        require_placed(given, of_job=step.starts_job)
+        return replace(task, input=given)
+    if step.action is Action.APPROVE and given["count"] not in range(1, APPROVALS_MAX + 1):
+        raise InvalidArgument("runbook.count", f"count is 1 to {APPROVALS_MAX}")
+    if step.action is not Action.RUN:
+        text = clipped(for_people(text, variables), TEXT_BYTES_MAX)
+    return replace(task, input=given, text=text)
+
+
+def _copy(variables: Variables) -> dict[str, Any]:
+    return {**variables, "steps": dict(variables["steps"])}
+
+
+def _ids(step: Step) -> list[str]:
+    return [step.id, *(name for child in (*step.children, *step.on_failure, *step.undo) for name in _ids(child))]
+
+
+def _looped(steps: tuple[Step, ...]) -> int:
+    """Counts the steps that stand in any loop."""
+    return sum(len(_ids(one)) if one.for_each else _looped(one.children + one.on_failure + one.undo) for one in steps)

@@ -1,0 +1,338 @@
+"""Reads a runbook, and finds everything that is wrong with it before it runs. docs/design/runbooks.md has the language.
+
+Invariant: an expression names only steps that have ended before its own begins. So steps form no cycle, and an
+expression has the same value on whichever node evaluates it, and whenever.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
+from typing import Any
+
+from dwd.base.choices import parse_boolean, spelled_as
+from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import exact_seconds
+from dwd.base.units import DAY_MS
+from dwd.features.runbooks.core.admin_port import Verbs
+from dwd.features.runbooks.core.document import Node, read_document
+from dwd.features.runbooks.core.model import APPROVALS_MAX, JOB_KIND, Action, Parameter, Runbook, Step
+from dwd.features.runbooks.core.parameters import TYPES
+from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
+from dwd.features.runbooks.core.templates import FILLED_BYTES_MAX, pieces, references, sole_expression
+
+STEPS_MAX = 100
+ATTEMPTS_MAX = 10
+PROBLEMS_MAX = 50
+DURATION_MS_MAX = 100_000 * DAY_MS
+RESERVED = ("runbook", "order")
+"""The job's own arguments."""
+_WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
+_FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
+"""The only spelling that dwd 1.1 reads."""
+_SHAPES = {str: "a text", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
+_COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
+_FIELDS: Mapping[Action, tuple[str, ...]] = {
+    Action.DO: ("with", "force", "idempotent", "keep", "say", "retry", "timeout", "undo"),
+    Action.CHECK: ("with", "expect", "keep", "say", "retry", "timeout"),
+    Action.WAIT: (),
+    Action.APPROVE: ("role", "count", "timeout"),
+    Action.ASK: ("choices", "timeout", "undo"),
+    Action.NOTIFY: ("to", "retry", "undo"),
+    Action.RUN: ("with", "idempotent", "retry", "timeout", "undo"),
+    Action.STEPS: (),
+    Action.PARALLEL: (),
+}
+Fields = Mapping[str, Node]
+Names = frozenset[str]
+"""What expressions may name at some place, such as "item" and "steps.drain". "result." is only the whole."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class Problem:
+    line: int
+    message: str
+
+
+def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
+    """Returns either the runbook or its problems."""
+    try:
+        root = read_document(source)
+    except InvalidArgument as error:
+        return None, [Problem(line=int(str(error.fields["line"])), message=error.message)]
+    reader = _Reader(verbs)
+    book = reader.runbook(root)
+    return None if reader.problems else book, sorted(reader.problems)[:PROBLEMS_MAX]
+
+
+def parse(source: str, verbs: Verbs) -> Runbook:
+    """Raises InvalidArgument with the first problem."""
+    book, problems = lint(source, verbs)
+    if book is None:
+        message = f"line {problems[0].line}: {problems[0].message}"
+        raise InvalidArgument("runbook.invalid", message, hint="`dwctl runbook lint` lists all problems")
+    return book
+
+
+class _Reader:
+    """Goes on after a problem with a harmless value, so that one pass finds them all."""
+
+    def __init__(self, verbs: Verbs) -> None:
+        self.problems: set[Problem] = set()
+        self._verbs = verbs
+        self._ids: list[str] = []
+        self._secrets: set[str] = set()
+        self._has_scripts = False
+        self._new_spellings: set[int] = set()
+
+    def runbook(self, root: Node) -> Runbook:
+        fields = self._fields(root, ("name", "summary", "description", "parameters", "steps"))
+        name = self._get(fields, "name", "")
+        if not re.fullmatch(r"[a-z][a-z0-9-]{0,47}", name):
+            self._note(fields.get("name", root), "a runbook needs a name of small letters, digits and dashes")
+        parameters = tuple(self._parameter(*pair) for pair in self._get(fields, "parameters", {}).items())
+        self._secrets = {f"params.{one.name}" for one in parameters if one.secret}
+        names = frozenset({"run.id", "run.by", *(f"params.{one.name}" for one in parameters)})
+        steps, _ = self._steps(fields, "steps", names, undoing=False)
+        if "steps" not in fields or len(self._ids) > STEPS_MAX:
+            self._note(root, f"a runbook has 1 to {STEPS_MAX} steps")
+        return Runbook(
+            name=name,
+            summary=self._get(fields, "summary", ""),
+            description=self._get(fields, "description", ""),
+            parameters=parameters,
+            steps=steps,
+            has_scripts=self._has_scripts,
+            new_spellings=tuple(sorted(self._new_spellings)),
+        )
+
+    def _parameter(self, name: str, node: Node) -> Parameter:
+        fields = self._fields(node, ("type", "description", "required", "secret", "default"))
+        kind, secret = self._choice(fields, "type", "string", TYPES), self._flag(fields, "secret")
+        if not _WORD.fullmatch(name) or name in RESERVED:
+            self._note(node, f"a parameter's name has small letters, digits and _, and is not {' or '.join(RESERVED)}")
+        if kind not in TYPES:
+            self._unknown(fields["type"], "type", kind, TYPES)
+        if secret and (kind != "string" or "default" in fields):
+            self._note(node, "a secret is a string without a default")
+        return Parameter(
+            name=name,
+            type=kind,
+            description=self._get(fields, "description", ""),
+            required=self._flag(fields, "required"),
+            secret=secret,
+            default=Node(value=self._get(fields, "default", TYPES.get(kind, str)()), line=node.line).plain(),
+        )
+
+    def _steps(self, fields: Fields, key: str, names: Names, *, undoing: bool) -> tuple[tuple[Step, ...], Names]:
+        """Returns the steps, and what may be named after them."""
+        steps, after = [], names
+        if key in fields and fields[key].value == []:
+            self._note(fields[key], f"{key} needs at least one step")
+        for node in self._get(fields, key, []):
+            actions = [one for one in Action if isinstance(node.value, dict) and one in node.value]
+            if len(actions) != 1:
+                self._note(node, f"a step has exactly one of: {', '.join(Action)}")
+                continue
+            step, more = self._step(node, actions[0], names if key == "parallel" else after, undoing=undoing)
+            steps.append(step)
+            after |= more
+        return tuple(steps), after
+
+    def _step(self, node: Node, action: Action, outer: Names, *, undoing: bool) -> tuple[Step, Names]:
+        fields = self._fields(node, (action, *_COMMON, *_FIELDS[action]))
+        name = self._get(fields, "id", f"{action}_{len(self._ids) + 1}")
+        if not _WORD.fullmatch(name) or name in self._ids:
+            self._note(fields.get("id", node), "an id has small letters, digits and _, and is used once")
+        self._ids.append(name)
+        if undoing and "undo" in fields:
+            self._note(fields["undo"], "a step that undoes another cannot be undone")
+        names = outer | {"item"} if "for_each" in fields else outer
+        step = Step(
+            id=name,
+            action=action,
+            title=self._text(fields, "title", names),
+            condition=self._expression(fields, "if", names),
+            for_each=self._expression(fields, "for_each", outer),
+            optional=self._flag(fields, "optional"),
+        )
+        if action in {Action.STEPS, Action.PARALLEL}:
+            children, after = self._steps(fields, action, names, undoing=undoing)
+            step = replace(step, children=children)
+        else:
+            step, after = self._leaf(step, fields, names), names | {f"steps.{name}"}
+        on_failure, _ = self._steps(fields, "on_failure", names | {"error"}, undoing=undoing)
+        undo, _ = self._steps(fields, "undo", after, undoing=True)
+        return replace(step, on_failure=on_failure, undo=undo), outer if step.for_each else after
+
+    def _leaf(self, step: Step, fields: Fields, names: Names) -> Step:
+        retry = self._fields(fields["retry"], ("attempts", "pause")) if "retry" in fields else {}
+        attempts = self._get(retry, "attempts", 3 if "retry" in fields else 1)
+        if not 1 <= attempts <= ATTEMPTS_MAX:
+            self._note(retry["attempts"], f"a step has 1 to {ATTEMPTS_MAX} attempts")
+        subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
+        method = self._verbs.methods.get(subject)
+        answered = names | ({f"result.{one}" for one in ("", *method.answers)} if method else {"result"})
+        step = replace(
+            step,
+            subject=subject,
+            expect=self._expression(fields, "expect", answered),
+            keep=self._expression(fields, "keep", answered),
+            say=self._text(fields, "say", answered),
+            force=self._flag(fields, "force"),
+            idempotent=self._flag(fields, "idempotent"),
+            attempts=attempts,
+            pause_ms=self._duration(retry, "pause") or 1_000,
+            timeout_ms=self._duration(fields, "wait" if step.action is Action.WAIT else "timeout"),
+        )
+        if step.action in {Action.DO, Action.CHECK}:
+            self._call(step, fields, names)
+        elif step.action is Action.RUN:
+            self._script(step, fields, names)
+        elif step.action is not Action.WAIT:
+            return replace(step, given=self._address(step.action, fields, names))
+        return replace(step, given={key: node.plain() for key, node in self._get(fields, "with", {}).items()})
+
+    def _call(self, step: Step, fields: Fields, names: Names) -> None:
+        verb, at = step.subject, fields[step.action]
+        method = self._verbs.methods.get(verb)
+        if verb == JOB_KIND:
+            self._note(at, "a runbook starts no runbook: that could be a cycle")
+        elif method is None and verb not in self._verbs.jobs:
+            self._unknown(at, "verb", verb, {*self._verbs.jobs, *self._verbs.methods})
+        elif step.action is Action.CHECK and not (method and method.reads):
+            self._note(at, f"{verb} may change something: use `do`")
+        elif method and step.force:
+            self._note(fields["force"], "only a job is forced like this; the fields of a method stand in `with`")
+        for key, node in self._get(fields, "with", {}).items():
+            secret = method is not None and key in SECRET_FIELDS
+            if method and key not in method.fields:
+                self._unknown(node, "field", key, method.fields)
+            elif secret and "${{" not in str(node.value):
+                self._note(node, f"{key} must not stand in the runbook: use a secret parameter")
+            elif method and "${{" not in str(node.plain()):
+                try:
+                    method.validate({key: node.plain()})
+                except InvalidArgument as error:
+                    self._note(node, error.message)
+            self._templates(node, names, takes_secret=secret)
+
+    def _script(self, step: Step, fields: Fields, names: Names) -> None:
+        self._has_scripts = True
+        if "${{" in step.subject:
+            self._note(fields["run"], "nothing is filled into a script: pass values as variables in `with`")
+        if len(step.subject.encode()) > FILLED_BYTES_MAX:
+            self._note(fields["run"], f"a script is a text of at most {FILLED_BYTES_MAX} bytes")
+        for key, node in self._get(fields, "with", {}).items():
+            if not re.fullmatch(r"[A-Z][A-Z0-9_]*", key):
+                self._note(node, "the name of a script's variable has capital letters, digits and _")
+            self._templates(node, names, takes_secret=True)
+
+    def _address(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
+        """Returns the input of a step that speaks to people."""
+        self._text(fields, action, names)
+        if action is Action.NOTIFY:
+            return {"to": self._text(fields, "to", names)}
+        if action is Action.ASK:
+            for choice in (choices := self._get(fields, "choices", [])):
+                self._templates(choice, names)
+            return {"choices": [choice.plain() for choice in choices]}
+        role = self._choice(fields, "role", "operator", roles := ("operator", "admin"))
+        if role not in roles:
+            self._unknown(fields["role"], "role", role, roles)
+        count = fields.get("count", Node(value=1, line=0))
+        self._templates(count, names)
+        if "${{" not in str(count.value) and count.value not in range(1, APPROVALS_MAX + 1):
+            self._note(count, f"count is 1 to {APPROVALS_MAX}")
+        return {"role": role, "count": count.plain()}
+
+    def _text(self, fields: Fields, key: str, names: Names) -> str:
+        if text := str(self._get(fields, key, "")):
+            self._templates(fields[key], names)
+        return text
+
+    def _templates(self, node: Node, names: Names, *, takes_secret: bool = False) -> None:
+        if isinstance(node.value, list | dict):
+            for child in node.value.values() if isinstance(node.value, dict) else node.value:
+                self._templates(child, names)
+        elif isinstance(node.value, str):
+            try:
+                if not (takes_secret and sole_expression(node.value) in self._secrets):
+                    for expression in pieces(node.value)[1::2]:
+                        self._resolve(node, expression, names)
+            except InvalidArgument as error:
+                self._note(node, error.message)
+
+    def _expression(self, fields: Fields, key: str, names: Names) -> str:
+        if key not in fields:
+            return ""
+        node = fields[key]
+        text = str(node.value).lower() if isinstance(node.value, bool) else str(self._get(fields, key, "true")).strip()
+        try:
+            text = sole_expression(text) or text
+            self._resolve(node, text, names)
+        except InvalidArgument as error:
+            self._note(node, error.message)
+        return text
+
+    def _resolve(self, node: Node, expression: str, names: Names) -> None:
+        for variable, field in references(expression):
+            name = f"{variable}.{field}" if field else variable
+            if name in self._secrets:
+                self._note(node, f"{name} is secret: it can only be a whole secret field, or a script's variable")
+            elif variable == "steps" and name not in names:
+                self._note(node, f"{name} is no step that has ended by then: a wrong id, or a cycle")
+            elif variable not in names and f"{variable}.{field}" not in names:
+                self._unknown(node, "name", name, names)
+
+    def _duration(self, fields: Fields, key: str) -> int:
+        if key not in fields:
+            return 0
+        text = str(fields[key].value)
+        with suppress(InvalidArgument):
+            if 0 < (ms := int(exact_seconds(text) * 1000)) < DURATION_MS_MAX:
+                if not _FORMER_DURATION.fullmatch(text):
+                    self._new_spellings.add(fields[key].line)
+                return ms
+        self._note(fields[key], f"{key} is a time such as 30s, 5m, 2h or 1d")
+        return 0
+
+    def _choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
+        """Returns a field as the one of `words` that it means, or as it is."""
+        text = self._get(fields, key, default)
+        if (word := spelled_as(text, words)) != text:
+            self._new_spellings.add(fields[key].line)
+        return word
+
+    def _fields(self, node: Node, known: Collection[str]) -> Fields:
+        if not isinstance(node.value, dict):
+            self._note(node, f"expected a mapping with some of: {', '.join(known)}")
+            return {}
+        for key in node.value.keys() - set(known):
+            self._unknown(node.value[key], "field", key, known)
+        return {key: child for key, child in node.value.items() if key in known}
+
+    def _get(self, fields: Fields, key: str, default: Any) -> Any:
+        """Returns a field, which must have the type of its default."""
+        if key not in fields:
+            return default
+        if type(fields[key].value) is type(default):
+            return fields[key].value
+        if isinstance(default, bool) and (truth := parse_boolean(str(fields[key].value))) is not None:
+            self._new_spellings.add(fields[key].line)
+            return truth
+        self._note(fields[key], f"{key} must be {_SHAPES[type(default)]}")
+        return default
+
+    def _flag(self, fields: Fields, key: str) -> bool:
+        return bool(self._get(fields, key, default=False))
+
+    def _unknown(self, node: Node, what: str, word: str, known: Collection[str]) -> None:
+        near = get_close_matches(word[:64], known, n=1) if len(self.problems) < PROBLEMS_MAX else []
+        self._note(node, f"unknown {what} {word[:64]!r}" + (f"; did you mean {near[0]}?" if near else ""))
+
+    def _note(self, node: Node, message: str) -> None:
+        self.problems.add(Problem(line=node.line, message=message))

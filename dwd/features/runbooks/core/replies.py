@@ -1,0 +1,161 @@
+"""Decides who may say what to a step that waits, and what follows from it."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
+from dwd.base.escaping import shell_word
+from dwd.features.runbooks.core.admin_port import Actor
+from dwd.features.runbooks.core.interpreter import TEXT_BYTES_MAX, failed, in_doubt
+from dwd.features.runbooks.core.model import Action, Entry, Reply, State, clipped
+from dwd.features.runbooks.core.secrecy import require_placed
+from dwd.features.runbooks.core.templates import as_text
+from dwd.meta.core.control.rows import Role
+
+VERDICTS = ("done", "again", "fail")
+"""What a person says of a step that is in doubt."""
+COMMENT_BYTES_MAX = 500
+APPROVAL, ANSWER, SCRIPT = "approval", "answer", "script"
+
+
+def wanted(entry: Entry) -> str:
+    """Returns what the step needs from a person now, if anything."""
+    if entry.state not in {State.WAITING, State.DOUBTFUL} or settled(entry) is not None:
+        return ""
+    if entry.state is State.DOUBTFUL or entry.action is Action.ASK:
+        return ANSWER
+    return APPROVAL if entry.action is Action.APPROVE else SCRIPT
+
+
+def is_handed_out(entry: Entry) -> bool:
+    """Returns whether a dwctl has taken the step's script, and has not said yet how it ended."""
+    return entry.claimed and wanted(entry) == SCRIPT
+
+
+def choices(entry: Entry) -> tuple[str, ...]:
+    if entry.state is State.DOUBTFUL:
+        return VERDICTS
+    return tuple(map(as_text, entry.input.get("choices", ()))) if entry.action is Action.ASK else ()
+
+
+def next_move(entry: Entry, job: str) -> str:
+    """Returns what a person has to do for the step to go on, if anything."""
+    want, place = wanted(entry), f"--step {shell_word(entry.path)}"
+    if want == APPROVAL:
+        missing = entry.input["count"] - len(entry.replies)
+        return f"{missing} more of the role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
+    if want == ANSWER:
+        return f"answer with: dwctl runbook answer {job} {'|'.join(map(shell_word, choices(entry))) or 'TEXT'} {place}"
+    if is_handed_out(entry):
+        return f"the starter's dwctl runs the script; if that died: dwctl runbook answer {job} done|again|fail {place}"
+    if want == SCRIPT:
+        return f"the starter runs the script: dwctl runbook status {job} --follow --allow-scripts"
+    return ""
+
+
+def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+    """Adds an approval or a refusal. Raises Conflict, PermissionDenied."""
+    _require(entry, APPROVAL)
+    if actor.role < Role[entry.input["role"].upper()]:
+        message = f"{entry.path} is for the role {entry.input['role']} to approve"
+        raise PermissionDenied("runbook.role", message, hint="`dwctl operator list` shows who has it")
+    if not actor.person or not starter.person:
+        message = "it is no longer known who made the token of the starter or of the approver"
+        raise PermissionDenied("runbook.four_eyes", message, hint="use a token that an operator made")
+    if actor.person == starter.person:
+        message = f"{starter.person} started this run, and cannot approve it, with a token either"
+        raise PermissionDenied("runbook.four_eyes", message, hint="ask another operator")
+    if reply.agrees and any(one.person == actor.person for one in entry.replies):
+        raise Conflict("runbook.approved", f"{actor.person} has approved already", hint="ask another operator")
+    return replace(entry, replies=(*entry.replies, replace(reply, text=clipped(reply.text, COMMENT_BYTES_MAX))))
+
+
+def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+    """Adds an answer. That steers what is done with the starter's rights, so it takes the starter's role.
+
+    A script that was handed out takes an answer too: only a person can know that its dwctl has died.
+    """
+    if is_handed_out(entry):
+        entry = in_doubt(entry, "its script did not report")
+    _require(entry, ANSWER)
+    if actor.role < starter.role:
+        message = f"this run takes answers from the role {starter.role.name.lower()}"
+        raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
+    if choices(entry) and reply.text not in choices(entry):
+        raise InvalidArgument("runbook.answer", f"the answer is one of: {', '.join(choices(entry))}")
+    if clipped(reply.text, COMMENT_BYTES_MAX) != reply.text.strip():
+        raise InvalidArgument("runbook.answer", f"an answer is a text of at most {COMMENT_BYTES_MAX} bytes")
+    require_placed({"an answer": reply.text}, of_job=False)
+    return replace(entry, replies=(replace(reply, text=reply.text.strip()),))
+
+
+def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+    """Notes that the script is handed out, which happens once."""
+    _require_script(entry, starter, actor)
+    if entry.claimed:
+        raise Conflict("runbook.claimed", f"the script of {entry.path} was handed out already")
+    if reply.unix_ms >= entry.tried_unix_ms + entry.timeout_ms:
+        raise Conflict("runbook.not_waiting", f"the time for the script of {entry.path} is over")
+    return replace(entry, claimed=True)
+
+
+def reported(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
+    """Adds how the script ended."""
+    _require_claim(entry, starter, actor)
+    return replace(entry, replies=(replace(reply, text=""),), output={"output": clipped(reply.text, TEXT_BYTES_MAX)})
+
+
+def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
+    """Notes that the script was stopped before its end."""
+    _require_claim(entry, starter, actor)
+    return in_doubt(entry, "its script was interrupted")
+
+
+def of_attempt(entry: Entry, attempt: int) -> Entry:
+    """Returns the step. Raises Conflict where a dwctl speaks of a script that has been handed out again since."""
+    if attempt not in {0, entry.tried_unix_ms}:
+        raise Conflict("runbook.not_waiting", f"{entry.path} was begun again", hint="see `dwctl runbook status`")
+    return entry
+
+
+def settled(entry: Entry) -> Entry | None:
+    """Returns what the replies make of a step that waits, or None while they do not suffice."""
+    if not entry.replies:
+        return None
+    last, done = entry.replies[-1], replace(entry, state=State.DONE, error="")
+    if entry.state is State.DOUBTFUL:
+        state = {"done": State.DONE, "again": State.RETRYING, "fail": State.FAILED}[last.text]
+        return replace(entry, state=state, error=f"it was in doubt, and {last.by} said: {last.text}")
+    if entry.action is Action.RUN:
+        return done if last.agrees else failed(entry, "the script failed")
+    if entry.action is Action.ASK:
+        return replace(done, output={"answer": last.text, "by": last.by})
+    if not last.agrees:
+        return failed(entry, f"{last.by} refused. {last.text}")
+    enough = len(entry.replies) >= entry.input["count"]
+    return replace(done, output={"by": [one.by for one in entry.replies]}) if enough else None
+
+
+def with_last_words(entry: Entry) -> Entry:
+    """Adds the end of a failed script's output to its error. The recorded error is for all roles, and for the log."""
+    if entry.action is Action.RUN and entry.error and entry.output:
+        return replace(entry, error=f"{entry.error}: {entry.output['output'][-COMMENT_BYTES_MAX:]}")
+    return entry
+
+
+def _require_script(entry: Entry, starter: Actor, actor: Actor) -> None:
+    if actor.name != starter.name or actor.role < starter.role:
+        raise PermissionDenied("runbook.not_starter", f"only {starter.name} runs the scripts of this run")
+    _require(entry, SCRIPT)
+
+
+def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
+    _require_script(entry, starter, actor)
+    if not entry.claimed:
+        raise Conflict("runbook.not_claimed", f"the script of {entry.path} was not handed out")
+
+
+def _require(entry: Entry, want: str) -> None:
+    if wanted(entry) != want:
+        raise Conflict("runbook.not_waiting", f"{entry.path} waits for no {want}", hint="see `dwctl runbook status`")

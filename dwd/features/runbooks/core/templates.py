@@ -1,0 +1,109 @@
+"""Fills `${{ expression }}` into texts and values. Everything here raises InvalidArgument runbook.expression."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from dwd.base.errors import InvalidArgument
+
+FILLED_BYTES_MAX = 8 * 1024
+_BOLD = re.compile(r"(`[^`]*`)|\*\*(?=[\w\0`])((?:[^*]|\*(?!\*))+)(?<!\s)\*\*")
+"""Matches code, which stays, or bold words. The stars of a pattern such as logs/**/a are neither."""
+Variables = Mapping[str, Any]
+
+
+class Unforeseen(InvalidArgument):
+    """An expression needs the output of a step that a dry run did not execute."""
+
+
+UNKNOWN = object()
+"""Stands for such an output."""
+
+
+def pieces(text: str) -> list[str]:
+    """Splits a text so that its expressions stand at the odd places."""
+    first, *rest = text.split("${{")
+    found = [first]
+    for part in rest:
+        expression, closed, after = part.partition("}}")
+        if not closed:
+            raise InvalidArgument("runbook.expression", "${{ is not closed by }}")
+        found += [expression.strip(), after]
+    return found
+
+
+def sole_expression(text: str) -> str:
+    """Returns the expression that is the whole text, or nothing."""
+    match pieces(text.strip()):
+        case ["", expression, ""]:
+            return expression
+        case _:
+            return ""
+
+
+def references(expression: str) -> frozenset[tuple[str, str]]:
+    """Returns the variables of an expression, each with the field that is taken of it."""
+    from dwd.features.runbooks.core import cel  # noqa: PLC0415 - slow to load
+
+    return cel.references(expression)
+
+
+def value_of(expression: str, variables: Variables) -> Any:
+    """Evaluates an expression. A step that was skipped or failed is null."""
+    from dwd.features.runbooks.core import cel  # noqa: PLC0415 - slow to load
+
+    used = references(expression)
+    steps = {field: variables["steps"].get(field) for name, field in used if name == "steps"}
+    if unknown := sorted(name for name, output in steps.items() if output is UNKNOWN):
+        raise Unforeseen("runbook.unforeseen", f"it depends on what comes of {', '.join(unknown)}")
+    return cel.evaluate(expression, {name: variables.get(name) for name, _ in used} | {"steps": steps})
+
+
+def holds(expression: str, variables: Variables) -> bool:
+    verdict = value_of(expression, variables)
+    if not isinstance(verdict, bool):
+        raise InvalidArgument("runbook.expression", f"`{expression[:80]}` is neither true nor false")
+    return verdict
+
+
+def filled(value: Any, variables: Variables) -> Any:
+    """Fills all texts in a value. A text that is one expression takes the type of that."""
+    if isinstance(value, dict):
+        value = {key: filled(item, variables) for key, item in value.items()}
+    elif isinstance(value, list):
+        value = [filled(item, variables) for item in value]
+    elif isinstance(value, str):
+        sole = sole_expression(value)
+        value = value_of(sole, variables) if sole else worded(value, variables)
+    if len(json.dumps(value)) > FILLED_BYTES_MAX:
+        raise InvalidArgument("runbook.expression", f"the input of a step has at most {FILLED_BYTES_MAX} bytes")
+    return value
+
+
+def worded(text: str, variables: Variables) -> str:
+    """Fills a text. What would be far too long for any step is cut off."""
+    return _joined(pieces(text), variables)
+
+
+def for_people(text: str, variables: Variables) -> str:
+    """Fills a text that is shown as plain text. The author's marks for bold go, or they would seem part of a value."""
+    parts = pieces(text)
+    parts[::2] = _BOLD.sub(lambda found: found[1] or found[2], "\0".join(parts[::2])).split("\0")  # no runbook has NUL
+    return _joined(parts, variables)
+
+
+def _joined(parts: list[str], variables: Variables) -> str:
+    return "".join(
+        as_text(value_of(piece, variables))[:FILLED_BYTES_MAX] if place % 2 else piece
+        for place, piece in enumerate(parts)
+    )
+
+
+def as_text(value: Any) -> str:
+    """Writes a value for people, and for the arguments of jobs."""
+    if isinstance(value, list):
+        return ", ".join(map(as_text, value))
+    return value if isinstance(value, str) else json.dumps(value)

@@ -1,0 +1,9 @@
+"""Provides the hook through which a caller throttles or cancels an evaluation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+
+YIELD_HOOK = ContextVar[Callable[[], None]]("breath", default=lambda: None)
+"""An evaluation calls this about once a millisecond."""

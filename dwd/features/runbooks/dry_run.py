@@ -1,0 +1,100 @@
+"""Dry-runs a runbook: it runs checks, plans jobs and tests rights, but changes and records nothing.
+
+A failure after a step that would have made a change is only *unsure*, because that change might have fixed it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied
+from dwd.base.job_arguments import with_plain_words
+from dwd.base.units import format_duration
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.features.runbooks.core.admin_port import Actor
+from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task, failed
+from dwd.features.runbooks.core.model import Action, Entry, Runbook, State
+from dwd.features.runbooks.thread_pool import in_pool
+from dwd.meta.core.control.rows import Role, Standing
+
+SECONDS_MAX = 120.0
+_CHANGING = frozenset({Action.DO, Action.RUN, Action.ASK})
+
+
+class DryRun:
+    """One dry run."""
+
+    def __init__(self, parts: DrContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
+        self._parts, self._webhooks, self._actor, self._secrets = parts, webhooks, actor, secrets
+        self._admin = parts.admin()
+        self._changed = False
+
+    async def of(self, book: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
+        """Returns the steps, and why the run would fail, if it would. Raises DeadlineExceeded."""
+        interpreter = Interpreter(book, parameters, run="(dry run)", by=self._actor.name)
+        entries: dict[str, Entry] = {}
+        try:
+            async with asyncio.timeout(SECONDS_MAX):
+                while (turn := await in_pool(interpreter.turn, entries, Mode.REHEARSE)).tasks:
+                    task = turn.tasks[0]
+                    entry = await self._tried(task, task.entry(len(entries) + 1, self._parts.clock.unix_ms()))
+                    entries[task.path] = entry
+                    self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
+        except TimeoutError:
+            message = f"the dry run got through only {len(entries)} steps in {SECONDS_MAX:.0f} s"
+            raise DeadlineExceeded("runbook.timeout", message, hint="see `dwctl cluster status`") from None
+        return list(entries.values()), turn.failure
+
+    async def _tried(self, task: Task, entry: Entry) -> Entry:
+        try:
+            if task.step.verb and task.verdict is not State.SKIPPED:
+                self._admin.require(self._actor, task.step.verb)
+            if task.verdict:
+                return entry
+            entry = await self._pre_flight(task, replace(entry, state=State.PLANNED))
+        except (InvalidArgument, PermissionDenied) as error:
+            return failed(entry, told(error, self._secrets))
+        except DwError as error:
+            entry = failed(entry, told(error, self._secrets))
+        if entry.state is State.FAILED and self._changed:
+            why = "" if entry.output is not None else f": {entry.error}"
+            return replace(entry, state=State.UNSURE, error=f"not so yet, which the steps before it may change{why}")
+        return entry
+
+    async def _pre_flight(self, task: Task, entry: Entry) -> Entry:
+        step = task.step
+        if step.starts_job:
+            request = {"kind": step.verb, "arguments": with_plain_words(step.verb, task.arguments), "force": step.force}
+            plan = await self._admin.call(self._actor, "Jobs/PlanJob", request)
+            lines = (*plan["lines"], *plan["estimates"], *(f"warning: {one}" for one in plan["warnings"]))
+            return replace(entry, text="\n".join(f"- {line}" for line in lines))
+        if step.verb and self._admin.verbs.methods[step.verb].reads:
+            result, _ = await call(self._admin, self._actor, task, self._secrets)
+            return await in_pool(task.judged, entry, result)
+        if step.verb:
+            self._admin.verbs.methods[step.verb].validate(task.input)
+        elif step.action is Action.NOTIFY:
+            webhook_of(task, self._webhooks)
+        elif step.action is Action.WAIT:
+            return replace(entry, text=f"waits {format_duration(step.timeout_ms / 1000)}")
+        elif step.action is Action.APPROVE:
+            return self._approvable(entry)
+        return entry
+
+    def _approvable(self, entry: Entry) -> Entry:
+        role, count = entry.input["role"], entry.input["count"]
+        able = [
+            row.name
+            for row in self._parts.meta.view.operators().operators
+            if row.standing is Standing.ENABLED
+            and row.role >= Role[role.upper()]
+            and f"operator/{row.name}" != self._actor.person
+        ]
+        if len(able) >= count:
+            return replace(entry, text=f"{entry.text}\n\n{count} of these must approve: {', '.join(able)}")
+        why = f"the run would wait here: {count} must approve as {role}, and {len(able)} can; see `dwctl operator add`"
+        return replace(entry, state=State.UNSURE, error=why)

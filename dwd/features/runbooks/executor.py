@@ -1,0 +1,325 @@
+"""Executes the steps of one run, resuming where an earlier runner stopped.
+
+Invariants:
+* a step is recorded under the job's lease before it starts, so one that is found running may have had an effect;
+* such a step is repeated only if that is harmless. A job is looked up again; in other cases an operator is asked;
+* a method's commands carry the lease, and a new runner sends the shards its own lease before it continues;
+* before each action, the control group is asked for the rights of whoever started the run.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+import structlog
+
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
+from dwd.base.ids import JobId, job_name, stamp_ms
+from dwd.base.job_arguments import normalized
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.features.runbooks.core.admin_port import Actor
+from dwd.features.runbooks.core.interpreter import Task, failed, in_doubt
+from dwd.features.runbooks.core.language import ATTEMPTS_MAX
+from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
+from dwd.features.runbooks.core.replies import settled
+from dwd.features.runbooks.fencing import FENCE_SECONDS, is_fenced
+from dwd.features.runbooks.journal import Journal, key_of, packed
+from dwd.features.runbooks.thread_pool import in_pool
+from dwd.meta.core.control.job_queries import NEWEST
+from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.fencing import fence_shards
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.notifications.webhook import HttpPoster
+
+V = TypeVar("V")
+
+LOOK_SECONDS_MIN = 0.02
+LOOK_SECONDS_MAX = 2.0
+_LATE_CALL = "a runner that only stalled may still make the call, so first stop any node that does not answer"
+_log = structlog.get_logger("dwd.dr")
+
+
+class StepExecutor:
+    """Executes steps under one lease. `entries` are the steps as they were last recorded."""
+
+    def __init__(self, parts: DrContext, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
+        self._parts, self._webhooks, self._job, self._row = parts, webhooks, job, row
+        self._journal, self._admin, self._now = Journal(parts), parts.admin(), parts.clock.unix_ms
+        self._secrets: dict[str, str] = {}
+        self._unsealed: dict[str, bytes] = {}
+        self._number = 0
+        self._shards_fenced = False
+        self.entries: dict[str, Entry] = {}
+
+    async def resume(self) -> None:
+        """Reads what earlier runners recorded, and fences any calls that they may still make."""
+        self.entries = {one.path: one for one in await self._journal.entries(self._job.id)}
+        self._number = max((one.number for one in self.entries.values()), default=0)
+        self._secrets = await self._journal.secrets(self._job.id)
+        unsettled = (one for one in self.entries.values() if one.state in {State.RUNNING, State.DOUBTFUL})
+        if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
+            self._shards_fenced = await fence_shards(self._job, self._parts.meta.shards(), seconds=FENCE_SECONDS)
+            if not self._shards_fenced:
+                _log.warning("a shard may still take a call of an earlier runner", job=job_name(self._job.id))
+
+    async def perform(self, task: Task) -> None:
+        """Returns once the step has ended, and that is recorded. Raises Conflict job.fenced."""
+        entry = self.entries.get(task.path)
+        if entry is None:
+            self._number += 1
+            entry = await self._record(task.entry(self._number, self._now()))
+        elif task.stop and entry.state in {State.WAITING, State.DOUBTFUL}:
+            entry = await self._dismissed(task)
+        elif task.stop:
+            entry = await self._record(await self._stopped(task, entry))
+        elif entry.state is State.RUNNING and not self._repeatable(task):
+            caveat = "" if self._shards_fenced and is_fenced(self._parts, task.step.verb) else f"; {_LATE_CALL}"
+            entry = await self._record(in_doubt(entry, f"its runner was interrupted{caveat}"))
+        elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
+            entry = await self._record(self._anew(entry, "its runner was interrupted, so it may arrive twice"))
+        while entry.state in OPEN:
+            if entry.state in {State.WAITING, State.DOUBTFUL}:
+                entry = await self._heard(task, entry)
+            elif entry.state is State.RETRYING:
+                await self._rest_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
+                entry = await self._record(self._anew(entry, entry.error))
+            else:
+                entry = await self._record(_or_again(task, await self._attempt(task, entry)))
+        _log.info("runbook step ended", job=job_name(self._job.id), step=entry.path, state=entry.state.value)
+
+    async def _attempt(self, task: Task, entry: Entry) -> Entry:
+        state = State.DONE
+        try:
+            match task.step.action:
+                case Action.DO if task.step.starts_job:
+                    return await (self._follow(task, entry, entry.job) if entry.job else self._start(task, entry))
+                case Action.DO:
+                    return await self._call(task, entry)
+                case Action.CHECK:
+                    return await self._check(task, entry)
+                case Action.NOTIFY:
+                    await self._notify(task)
+                case Action.WAIT:
+                    await self._rest_until(entry.tried_unix_ms + task.step.timeout_ms)
+                case _:
+                    state = State.WAITING
+        except DwError as error:
+            if error.code == FENCED:
+                raise
+            forgotten = entry.job and isinstance(error, NotFound)  # control keeps only the latest jobs that are over
+            return (in_doubt if forgotten else failed)(entry, told(error, self._secrets))
+        except Exception as error:  # noqa: BLE001 - a defect in one step must not keep the run from being undone
+            _log.exception("a runbook step met a defect", job=job_name(self._job.id), step=entry.path)
+            return failed(entry, f"it met a defect: {type(error).__name__}")
+        return replace(entry, state=state)
+
+    async def _call(self, task: Task, entry: Entry) -> Entry:
+        actor = await self._starter(task.step.verb)
+        try:
+            result, secrets = await call(self._admin, actor, task, self._secrets, self._job.fence)
+        except DwError as error:
+            if error.code == FENCED:
+                raise
+            owes_undo = bool(task.step.undo) and len(entry.earlier) + 1 >= task.step.attempts
+            unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (owes_undo or not self._repeatable(task))
+            return (in_doubt if unknown else failed)(entry, told(error, self._secrets))
+        self._secrets |= secrets
+        self._unsealed[task.path] = packed(secrets)
+        return await in_pool(task.judged, entry, result)
+
+    async def _check(self, task: Task, entry: Entry) -> Entry:
+        while True:
+            found = await self._call(task, entry)
+            if found.state is State.DONE or self._now() >= entry.tried_unix_ms + task.step.timeout_ms:
+                return found
+            await self._rest(entry)
+
+    async def _start(self, task: Task, entry: Entry) -> Entry:
+        step, parts = task.step, self._parts
+        while (job := await self._insist(partial(self._started, task))) is None:
+            actor = await self._starter(step.verb)
+            try:
+                async with self._admin.starting(actor, step.verb, self._arguments(task)):
+                    job, joined = await parts.jobs().start(
+                        step.verb,
+                        self._arguments(task),
+                        agreed="",
+                        force=step.force,
+                        asked_by=actor.name,
+                        deadline=parts.deadline(),
+                        fence=self._job.fence,
+                    )
+            except OutcomeUnknown:
+                await self._rest(entry)
+            else:
+                return replace(entry, job=job, joined=joined)
+        return replace(entry, job=job)
+
+    def _arguments(self, task: Task) -> dict[str, str]:
+        """Returns a job's arguments as its row holds them. "2h ago" counts from the run's start, in every attempt."""
+        return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
+
+    async def _started(self, task: Task) -> JobId | None:
+        """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
+        kept, parts = await self._journal.steps.find(key_of(self._job.id, task.path)), self._parts
+        wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
+        while kept and more:
+            page = await parts.jobs().page(
+                over=True, kind=task.step.verb, before=before, limit=20, deadline=parts.deadline()
+            )
+            more = page.more
+            for row in page.jobs:
+                if (before := row.job) < kept.revision:
+                    return None
+                if (row.arguments, row.asked_by) == wanted:
+                    return row.job
+        return None
+
+    async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
+        book, deadline, late = self._parts.jobs(), self._parts.deadline, False
+        while not (row := await self._insist(lambda: book.get(job, deadline=deadline()))).over:
+            late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
+            if (late or task.stop) and entry.joined:
+                return failed(entry, f"{job_name(job)} is not over; it goes on, for this run did not start it")
+            if (late or task.stop) and row.state is not JobState.CANCELLING:
+                with suppress(Conflict):  # it has ended meanwhile
+                    await self._insist(lambda: book.ask(job, JobWish.CANCEL, deadline=deadline()))
+            await self._rest(entry)
+        if row.state is not JobState.DONE:
+            why = f"failed: {row.error}" if row.error else "took too long" if late else "was cancelled"
+            return failed(entry, f"{job_name(job)} {why}")
+        result = {"job": job_name(job), "result": row.result}
+        return await in_pool(task.judged, replace(entry, text=row.result), result)
+
+    async def _notify(self, task: Task) -> None:
+        actor = await self._starter(JOB_KIND)
+        message = {"runbook": self._job.arguments["runbook"], "job": job_name(self._job.id), "step": task.path}
+        message |= {"by": actor.name, "text": task.text}
+        _log.warning("a runbook notifies", **message)
+        if webhook := webhook_of(task, self._webhooks):
+            try:
+                await HttpPoster().post(webhook, json.dumps(message).encode())
+            except DwError as error:
+                raise DwError(error.code, error.message, hint="see `dwctl remote list`") from error
+
+    async def _heard(self, task: Task, entry: Entry) -> Entry:
+        """Waits for an operator's reply. An acknowledged reply counts, however close to the timeout it came."""
+        waiting, key = entry.state, key_of(self._job.id, task.path)
+        until = entry.tried_unix_ms + entry.timeout_ms
+
+        def moved(found: Entry) -> Entry:
+            if found.state is not waiting:
+                return found
+            after = settled(found)
+            if after is None and waiting is State.DOUBTFUL and found.claimed and task.step.idempotent:
+                return replace(found, state=State.RETRYING, error="its script was interrupted")
+            if waiting is State.DOUBTFUL:
+                return self._stamped(after or found)
+            if after is None and self._now() >= until:
+                unknown = found.claimed and not task.step.idempotent
+                after = (in_doubt if unknown else failed)(found, "nobody answered in time")
+            return self._stamped(_or_again(task, after or found))
+
+        while entry.state is waiting:
+            await self._rest(entry)
+            kept = await self._insist(lambda: self._journal.steps.find(key))
+            entry = kept.value if kept else entry
+            if moved(entry).state is not waiting:
+                entry = await self._insist(lambda: self._journal.amend(self._job.id, task.path, moved, self._job.fence))
+            self.entries[task.path] = entry
+        return entry
+
+    async def _dismissed(self, task: Task) -> Entry:
+        """Ends a cancelled run's step that waits for an operator. An earlier reply or claim still counts."""
+
+        def ended(found: Entry) -> Entry:
+            return self._stamped(_cut_short(settled(found) or found)) if found.state in OPEN else found
+
+        entry = await self._insist(lambda: self._journal.amend(self._job.id, task.path, ended, self._job.fence))
+        self.entries[task.path] = entry
+        return entry
+
+    async def _stopped(self, task: Task, entry: Entry) -> Entry:
+        """Ends any other step of a run that was cancelled."""
+        if entry.state is State.RUNNING and task.step.starts_job:
+            if not (job := entry.job or await self._insist(partial(self._started, task))):
+                return replace(entry, state=State.CANCELLED)
+            with suppress(NotFound):
+                entry = await self._follow(task, replace(entry, job=job), job)
+        return _cut_short(entry)
+
+    def _repeatable(self, task: Task) -> bool:
+        method = self._admin.verbs.methods.get(task.step.verb)
+        return method is None or method.reads or task.step.idempotent
+
+    async def _starter(self, verb: str) -> Actor:
+        actor = await self._insist(lambda: self._admin.identify(self._row.asked_by, since=self._row.created))
+        self._admin.require(actor, verb)
+        await self._job.wait(0)  # raises where the lease has lapsed meanwhile
+        return actor
+
+    def _anew(self, entry: Entry, why: str) -> Entry:
+        entry = replace(entry, error="", output=None, replies=(), job=None, joined=False, claimed=False)
+        earlier = (*entry.earlier, why)[-ATTEMPTS_MAX:]
+        return replace(entry, state=State.RUNNING, earlier=earlier, tried_unix_ms=self._now())
+
+    def _stamped(self, entry: Entry) -> Entry:
+        return entry if entry.state in OPEN else replace(entry, ended_unix_ms=self._now())
+
+    async def _record(self, entry: Entry) -> Entry:
+        entry, job, secret = self._stamped(entry), self._job, self._unsealed.pop(entry.path, None)
+        if entry.state in {State.WAITING, State.DOUBTFUL}:
+
+            def opened(found: Entry) -> Entry:  # a write that is repeated must not wipe a reply
+                return found if found.state is entry.state else entry
+
+            await self._insist(lambda: self._journal.amend(job.id, entry.path, opened, job.fence))
+        else:
+            key = key_of(job.id, entry.path)
+            await self._insist(lambda: self._journal.steps.put(key, entry, secret=secret, fence=job.fence))
+        self.entries[entry.path] = entry
+        return entry
+
+    async def _insist(self, act: Callable[[], Awaitable[V]]) -> V:
+        """Retries until the control group answers or the lease is lost: an election must not leave a step in doubt."""
+        while True:
+            try:
+                return await act()
+            except DwError as error:
+                if not error.retryable:
+                    raise
+            await self._job.wait(LOOK_SECONDS_MAX / 4)
+
+    async def _rest(self, entry: Entry) -> None:
+        """Sleeps for a quarter of the time that the attempt has taken, within bounds."""
+        await self._job.wait(min(LOOK_SECONDS_MAX, max(LOOK_SECONDS_MIN, (self._now() - entry.tried_unix_ms) / 4000)))
+
+    async def _rest_until(self, unix_ms: int) -> None:
+        while (left_ms := unix_ms - self._now()) > 0:
+            await self._job.wait(min(LOOK_SECONDS_MAX, left_ms / 1000))
+
+
+def _cut_short(entry: Entry) -> Entry:
+    """Returns the last record of a cancelled step. A step that completed anyway stays done, so that it is undone."""
+    if entry.state in OPEN - {State.RETRYING} and (entry.action is Action.DO or entry.claimed):
+        return replace(entry, state=State.ABANDONED, error="nobody knows whether it took effect")
+    return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)
+
+
+def _has_failed(entry: Entry) -> bool:
+    """Returns whether a step is repeated because it failed, and not because it was in doubt."""
+    if entry.action is Action.RUN:  # the report of a script is a reply without a text
+        return not entry.claimed or any(not one.text for one in entry.replies)
+    return not (entry.replies and entry.verb)
+
+
+def _or_again(task: Task, entry: Entry) -> Entry:
+    again = entry.state is State.FAILED and len(entry.earlier) + 1 < task.step.attempts
+    return replace(entry, state=State.RETRYING) if again else entry

@@ -1,0 +1,122 @@
+"""Keeps runs and their steps as records of control. The secrets of a run are sealed, and are wiped when it ends.
+
+An *order* carries what must not stand in the arguments of a job, from the call that starts a run to its first runner.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets as chance
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.base.errors import DwError, NotFound, OutcomeUnknown, PermissionDenied
+from dwd.base.ids import JobId, job_name
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.core.admin_port import Actor
+from dwd.features.runbooks.core.model import JOB_KIND, Entry
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.rows import Role
+from dwd.meta.core.fencing import Fence
+
+RUNS_KEPT = 100
+ORDER_MS = 600_000
+"""An order that no live job names is removed after so long."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run:
+    """One run. `state` is empty until it is "done", "failed" or "cancelled"."""
+
+    runbook: str
+    source: str
+    parameters: Mapping[str, Any]
+    starter: Actor
+    began_unix_ms: int
+    job: JobId | None = None
+    ended_unix_ms: int = 0
+    state: str = ""
+    outcome: str = ""
+
+
+def key_of(job: JobId, path: str | None = None) -> str:
+    """Returns the name of the record of a run, or of one of its steps."""
+    return f"{job:016x}" if path is None else f"{job:016x}/{path}"
+
+
+def packed(secrets: Mapping[str, str]) -> bytes:
+    return json.dumps(secrets).encode() if secrets else b""
+
+
+class Journal:
+    """The records of all runs. Every call raises what `Records` raises."""
+
+    def __init__(self, parts: DrContext) -> None:
+        self._parts = parts
+        self.orders = parts.records("runbook.order", Run)
+        self.runs = parts.records("runbook.run", Run)
+        self.steps = parts.records("runbook.step", Entry)
+
+    async def start(self, run: Run, secrets: Mapping[str, str]) -> JobId:
+        """Writes an order, and starts the job that carries it out."""
+        parts, order = self._parts, chance.token_hex(8)
+        await self.orders.put(order, run, secret=packed(secrets))
+        arguments = {"runbook": run.runbook, "order": order}
+        try:
+            job, _ = await parts.jobs().start(
+                JOB_KIND, arguments, agreed="", force=False, asked_by=run.starter.name, deadline=parts.deadline()
+            )
+        except DwError as error:
+            if not isinstance(error, OutcomeUnknown):
+                await self.orders.remove(order)
+            raise
+        return job
+
+    async def require_say(self, role: Role, row: JobRow) -> None:
+        """Raises PermissionDenied below the starter's role: resuming and cancelling act with the starter's rights."""
+        if role is Role.ADMIN:
+            return
+        kept = await self.runs.find(key_of(row.job))
+        starter = kept.value.starter if kept else await self._parts.admin().identify(row.asked_by)
+        if role < starter.role:
+            message = f"{job_name(row.job)} is for the role {starter.role.name.lower()} to pause, resume and cancel"
+            raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
+
+    async def entries(self, job: JobId) -> list[Entry]:
+        """Returns the steps in the order in which they began."""
+        return sorted([kept.value async for kept in self.steps.each(key_of(job, ""))], key=lambda one: one.number)
+
+    async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
+        """Changes a step that people and the runner may write at the same time."""
+
+        def changed(entry: Entry | None) -> Entry:
+            if entry is None:
+                message = f"{job_name(job)} has not come to a step {path[:64]!r}"
+                raise NotFound("runbook.no_step", message, hint="see `dwctl runbook status`")
+            return change(entry)
+
+        return await self.steps.update(key_of(job, path), changed, fence=fence)
+
+    async def secrets(self, job: JobId) -> dict[str, str]:
+        """Returns the secret parameters and outputs by their handles."""
+        boxes = [self.runs.secret(kept) async for kept in self.runs.each(key_of(job))]
+        boxes += [self.steps.secret(kept) async for kept in self.steps.each(key_of(job, ""))]
+        return {name: secret for box in boxes if box for name, secret in json.loads(box).items()}
+
+    async def close(self, job: JobId, run: Run, fence: Fence) -> None:
+        """Wipes the secrets of a run, and records its end."""
+        async for kept in self.steps.each(key_of(job, "")):
+            if kept.sealed:
+                await self.steps.put(kept.name, kept.value, secret=b"", fence=fence)
+        await self.runs.put(key_of(job), run, secret=b"", fence=fence)
+
+    async def trim(self, fence: Fence) -> None:
+        """Removes the oldest runs that are over, and orders that never became a job."""
+        live = self._parts.jobs().live()
+        running = {row.job for row in live}
+        await self.runs.trim(RUNS_KEPT, spare=lambda run: run.job in running, details=self.steps, fence=fence)
+        named = {argument.value for row in live for argument in row.arguments}
+        async for order in self.orders.each():
+            if order.name not in named and order.value.began_unix_ms + ORDER_MS < self._parts.clock.unix_ms():
+                await self.orders.remove(order.name, fence=fence)

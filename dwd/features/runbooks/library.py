@@ -1,0 +1,46 @@
+"""Finds the runbooks that are shipped, and parses any off the event loop."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from importlib.resources import files
+
+from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.core.language import parse
+from dwd.features.runbooks.core.model import Runbook
+from dwd.features.runbooks.thread_pool import in_pool
+from dwd.meta.core.command_versions import too_early
+
+SPELLINGS_VERSION = 19
+
+
+@cache
+def shipped() -> Mapping[str, str]:
+    """Returns the sources by name, in that order."""
+    found = (files("dwd.features.runbooks") / "shipped").iterdir()
+    return dict(sorted((one.name.removesuffix(".yaml"), one.read_text("utf-8")) for one in found))
+
+
+def source_of(name: str) -> str:
+    """Raises NotFound."""
+    if name not in shipped():
+        hint = "`dwctl runbook list` shows them; the name of a file ends in .yaml"
+        raise NotFound("runbook.not_found", f"no runbook {name[:64]!r} is shipped", hint=hint)
+    return shipped()[name]
+
+
+async def load(parts: DrContext, source: str) -> Runbook:
+    """Raises InvalidArgument."""
+    return await in_pool(parse, source, parts.admin().verbs)
+
+
+def require_known_spellings(parts: DrContext, book: Runbook, kept_texts: Mapping[str, str]) -> None:
+    """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
+    places = [f"the value in line {line}" for line in book.new_spellings]
+    booleans = (one.name for one in book.parameters if one.type == "boolean" and one.name in kept_texts)
+    places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
+    if places and parts.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
+        raise too_early(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)

@@ -1,0 +1,171 @@
+"""The job `runbook.run`. Its arguments are `runbook` and either an `order` or the parameters of a shipped runbook.
+
+Whose rights a run has is taken from the job's row, which the admin API wrote, and never from an argument.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import replace
+
+from dwd.base.errors import Busy, Conflict, DwError, NotFound, PermissionDenied
+from dwd.base.ids import job_name, stamp_ms
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.calls import Webhooks
+from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Turn
+from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clipped
+from dwd.features.runbooks.core.parameters import bind
+from dwd.features.runbooks.core.replies import next_move
+from dwd.features.runbooks.executor import StepExecutor
+from dwd.features.runbooks.journal import Journal, Run, key_of
+from dwd.features.runbooks.library import load, require_known_spellings, source_of
+from dwd.features.runbooks.thread_pool import in_pool
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.records import Kept
+
+LIVE_MAX = 16
+"""Leaves most of the cluster's live jobs to others, those that runs start among them."""
+AT_ONCE = 8
+REPORT_SECONDS = 1.0
+OUTCOME_BYTES_MAX = 2_000
+
+
+class RunbookKind:
+    """Implements `JobKind`. It mostly rests, so a runner must not count it among the jobs that it runs at once."""
+
+    name = JOB_KIND
+
+    def __init__(self, parts: DrContext, webhooks: Webhooks) -> None:
+        self._parts, self._webhooks = parts, webhooks
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        del force
+        if sum(row.kind == JOB_KIND for row in self._parts.jobs().live()) >= LIVE_MAX:
+            raise Busy("runbook.live", f"{LIVE_MAX} runbooks are running", hint="see `dwctl runbook history`")
+        source = ""
+        if "order" in arguments:
+            await self._order(arguments)
+        else:
+            source = source_of(arguments.get("runbook", ""))
+            bind(book := await load(self._parts, source), _parameters(arguments), {})
+            require_known_spellings(self._parts, book, arguments)
+        line = f"runs {arguments['runbook']} with the rights of its starter; `dwctl runbook status` shows the steps"
+        return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
+
+    async def run(self, job: RunningJob) -> None:
+        await self._carry_out(job, Mode.RUN)
+
+    async def verify(self, job: RunningJob) -> None:
+        run = await self._carry_out(job, Mode.RUN)
+        if run.state != "done":
+            raise DwError("runbook.failed", run.outcome, hint=_see(job))
+        job.conclude(run.outcome)
+
+    async def cancelled(self, job: RunningJob) -> None:
+        run = await self._carry_out(job, Mode.CANCEL)
+        if run.state == "done":
+            raise Conflict("runbook.over", "the run had ended, so nothing was undone", hint=_see(job))
+        if run.state == "failed":
+            raise DwError("runbook.failed", run.outcome, hint=_see(job))
+
+    async def _carry_out(self, job: RunningJob, mode: Mode) -> Run:
+        """Returns the run once it is over."""
+        parts, journal = self._parts, Journal(self._parts)
+        row = await parts.jobs().get(job.id, deadline=parts.deadline())
+        kept = await journal.runs.find(key_of(job.id))
+        run = kept.value if kept else await self._begin(journal, job, row)
+        if run.state:
+            return run
+        if "order" in job.arguments:
+            await journal.orders.remove(job.arguments["order"], fence=job.fence)
+        executor = StepExecutor(parts, self._webhooks, job, row)
+        try:
+            book = await load(parts, run.source)
+            await executor.resume()
+            interpreter = Interpreter(book, run.parameters, run=job_name(job.id), by=row.asked_by)
+            state, outcome = _summed_up(await _drive(job, interpreter, executor, mode), executor.entries, mode)
+        except DwError as error:
+            if error.retryable or error.code == FENCED:
+                raise
+            state, outcome = "failed", f"the run broke off, and was not undone: {error.message}"
+        run = replace(
+            run, state=state, outcome=clipped(outcome, OUTCOME_BYTES_MAX), ended_unix_ms=parts.clock.unix_ms()
+        )
+        await journal.trim(job.fence)
+        await journal.close(job.id, run, job.fence)
+        return run
+
+    async def _begin(self, journal: Journal, job: RunningJob, row: JobRow) -> Run:
+        if "order" in job.arguments:
+            order = await self._order(job.arguments)
+            if order.value.starter.name != row.asked_by:
+                raise PermissionDenied("runbook.not_starter", "the order is somebody else's")
+            run, secret = order.value, journal.orders.secret(order)
+        else:
+            source, secret = job.plan.details.decode(), b""
+            run = Run(
+                runbook=job.arguments["runbook"],
+                source=source,
+                parameters=bind(await load(self._parts, source), _parameters(job.arguments), {})[0],
+                starter=await self._parts.admin().identify(row.asked_by, since=row.created),
+                began_unix_ms=stamp_ms(row.created),
+            )
+        run = replace(run, job=job.id)
+        await journal.runs.put(key_of(job.id), run, secret=secret, fence=job.fence)
+        return run
+
+    async def _order(self, arguments: Mapping[str, str]) -> Kept[Run]:
+        order = await Journal(self._parts).orders.find(arguments["order"])
+        if order is None or arguments != {"order": order.name, "runbook": order.value.runbook}:
+            raise NotFound("runbook.no_order", "there is no such order", hint="use `dwctl runbook run`")
+        return order
+
+
+async def _drive(job: RunningJob, interpreter: Interpreter, executor: StepExecutor, mode: Mode) -> Turn:
+    """Performs what the interpreter asks for, and returns its last turn."""
+    working: dict[str, asyncio.Task[None]] = {}
+    try:
+        async with asyncio.TaskGroup() as group:
+            while True:
+                # Both are looked at in one instant: a step that ends during the turn must not be begun again.
+                working, entries = {path: one for path, one in working.items() if not one.done()}, {**executor.entries}
+                turn = await in_pool(interpreter.turn, entries, mode)
+                if not turn.tasks:
+                    return turn
+                for task in turn.tasks:
+                    if task.path not in working and len(working) < AT_ONCE:
+                        working[task.path] = group.create_task(executor.perform(task))
+                await _until_one_ends(job, executor, set(working.values()))
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+
+
+async def _until_one_ends(job: RunningJob, executor: StepExecutor, working: set[asyncio.Task[None]]) -> None:
+    said = None
+    while not any(one.done() for one in working):
+        await asyncio.wait(working, timeout=REPORT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        waiting = [one for one in executor.entries.values() if one.state in OPEN]
+        blocker = "; ".join(f"{one.path}: {next_move(one, job_name(job.id)) or one.state}" for one in waiting)
+        if blocker != said:
+            said = blocker
+            await job.report(done=len(executor.entries) - len(waiting), blocker=blocker)
+
+
+def _summed_up(turn: Turn, entries: Mapping[str, Entry], mode: Mode) -> tuple[str, str]:
+    if mode is Mode.RUN and not turn.failure:
+        states = [one.state for one in entries.values()]
+        return "done", "steps: " + ", ".join(f"{states.count(state)} {state}" for state in State if state in states)
+    said = [turn.failure or "it was cancelled", *([f"steps undone: {turn.undone}"] if turn.undone else [])]
+    said += [f"NOT undone: {trouble}" for trouble in turn.not_undone]
+    return "failed" if turn.failure or turn.not_undone else "cancelled", "; ".join(said)
+
+
+def _parameters(arguments: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in arguments.items() if name != "runbook"}
+
+
+def _see(job: RunningJob) -> str:
+    return f"see `dwctl runbook status {job_name(job.id)}`"

@@ -1,0 +1,37 @@
+"""Parses and evaluates runbooks in a separate thread pool, so that they cannot starve the rest of the node."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar, TypeVarTuple
+
+from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
+
+V = TypeVar("V")
+Given = TypeVarTuple("Given")
+
+THREADS = 3
+"""One more thread than lint and dry runs can occupy."""
+BREATH_SECONDS = 0.000_5
+_POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
+
+
+async def in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
+    """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
+    left = threading.Event()
+
+    def breathe() -> None:
+        if left.wait(BREATH_SECONDS):
+            raise asyncio.CancelledError
+
+    def run() -> V:
+        YIELD_HOOK.set(breathe)
+        return work(*arguments)
+
+    try:
+        return await asyncio.get_running_loop().run_in_executor(_POOL, run)
+    finally:
+        left.set()

@@ -1,0 +1,41 @@
+"""Says which work has to wait for an error budget."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.clock import Clock
+from dwd.base.slo.objectives import Unit
+from dwd.base.units import first_few
+from dwd.features.slo.core.budgets import LOW, BudgetStatus
+from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
+from dwd.features.slo.reader import SloReader
+from dwd.meta.client import MetaClient
+
+RISKY_JOBS = frozenset({"bucket.profile", "shard.merge"})
+"""Splits and moves of shards are not among them: they relieve overload, and drains need them."""
+
+
+class Admission:
+    """It holds no state, and reads as the ledger does."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._view, self._reader = meta.view, SloReader(meta, clock)
+
+    @property
+    def binds(self) -> bool:
+        return HOLD_RISKY_WORK.of(self._view.topology())
+
+    def blocker(self, standings: Iterable[BudgetStatus]) -> str:
+        """Returns what risky work waits for, or nothing. A missed drill says nothing about how clients fare."""
+        low = [
+            one.objective.name
+            for one in standings
+            if one.objective.unit is not Unit.DRILLS and one.budget_left is not None and one.budget_left < LOW
+        ]
+        if not low or not self.binds:
+            return ""
+        return f"the error budget of {first_few(low, 3)}, which is under {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
+
+    async def blocker_of_job(self, kind: str) -> str:
+        return self.blocker(await self._reader.current()) if kind in RISKY_JOBS and self.binds else ""

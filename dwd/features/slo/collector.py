@@ -1,0 +1,154 @@
+"""Moves what a node counts from its meter to its spool, and from there to control.
+
+Invariant: what was counted before the last tick is on the disk. Only time in which all was well is not worth a write.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from itertools import groupby
+from typing import Protocol
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.slo.meter import SloMeter
+from dwd.base.slo.objectives import Objective, Unit
+from dwd.features.slo.catalogue import Catalogue
+from dwd.features.slo.core.batch import Batch, Sample
+from dwd.features.slo.core.periods import Exclusion
+from dwd.features.slo.spool import Spool
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.slo_counters.table import VERSION
+from dwd.meta.records import CALL_SECONDS
+from dwd.runtime.worker import Progress
+
+TICK_SECONDS = 2.0
+SAMPLE_SECONDS_MAX = 10
+"""A sample speaks for the time since the last one, but no further back. Longer pauses are time without data."""
+BURNING_SECONDS = 5.0
+BUSY_SECONDS = 60.0
+QUIET_SECONDS = 3_600.0
+"""A batch is sealed after so long: if it misses a target, if it holds requests, and if it holds only good time."""
+BURNING_BATCHES_PER_SECOND = 20
+"""The nodes of a large cluster wait longer, so that together they send no more than this."""
+CELLS_MAX = 250
+
+
+class Sampler(Protocol):
+    def __call__(self, objective: Objective, /) -> Sample | None:
+        """Tells how an objective of time stands. None means that this node cannot say."""
+        ...
+
+
+class Collector:
+    """Worker "slo.count". `sealed` is called whenever the spool has got a batch."""
+
+    name = "slo.count"
+    idle_seconds = TICK_SECONDS
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        meta: MetaClient,
+        clock: Clock,
+        spool: Spool,
+        sample: Sampler,
+        maintenance: Callable[[], Iterable[Exclusion]],
+    ) -> None:
+        self._node, self._view, self._clock, self._spool = node, meta.view, clock, spool
+        self._catalogue, self._sample, self._maintenance = Catalogue(meta, clock), sample, maintenance
+        self._batch = Batch()
+        self._ticked_at = clock.monotonic()
+        self._sealed_at = -math.inf
+        self.meter = SloMeter()
+        self.sealed: Callable[[], None] = lambda: None
+
+    async def work(self) -> Progress:
+        if (topology := self._view.topology_or_none()) is None:
+            return Progress.IDLE
+        news = self._gather(node_name(topology, self._node))
+        self.meter.follow(self._catalogue.known())
+        if self._batch and self._is_due(len(topology.nodes)):
+            await self._spool.seal(self._batch.cells())
+            self._batch, self._sealed_at = Batch(), self._clock.monotonic()
+            self.sealed()
+            await self._spool.trim()
+        elif news:
+            await self._spool.save(self._batch.cells())
+        return Progress.IDLE
+
+    def begin(self) -> None:
+        """Tells the meter the objectives before the first request."""
+        if self._view.topology_or_none() is not None:
+            self.meter.follow(self._catalogue.known())
+
+    async def close(self) -> None:
+        """Saves the last counts for the next start. Call it once no request is served and `work` has ended."""
+        if (topology := self._view.topology_or_none()) is not None:
+            _ = self._gather(node_name(topology, self._node), sampling=False)
+        if self._batch:
+            await self._spool.save(self._batch.cells())
+
+    def _gather(self, node: str, *, sampling: bool = True) -> bool:
+        """Returns whether anything came that a crash must not lose."""
+        now, ticked_at = self._clock.unix_ms() // 1000, self._clock.monotonic()
+        # The length is monotonic time: a wall clock that jumps must not make up seconds.
+        length = min(max(1, math.ceil(ticked_at - self._ticked_at)), SAMPLE_SECONDS_MAX)
+        self._ticked_at = ticked_at
+        windows = tuple(self._maintenance())
+
+        def is_excluded(second: int) -> bool:
+            return any(one.start <= second < one.end for one in windows)
+
+        excluded = is_excluded(now)
+        counts = self.meter.take()
+        for count in counts:
+            self._batch.add_count(count, node=node, now=now, excluded=excluded)
+        news = bool(counts)
+        for objective in self.meter.objectives if sampling else ():
+            if objective.unit is Unit.SECONDS and (sample := self._sample(objective)) is not None:
+                self._batch.add_time(objective.series, sample, range(now - length + 1, now + 1), excluded=excluded)
+                for inside, seconds in groupby(range(now - sample.late_seconds + 1, now - length + 1), is_excluded):
+                    self._batch.add_time(objective.series, sample, seconds, excluded=inside)
+                news |= bool(sample.codes)
+        return news
+
+    def _is_due(self, nodes: int) -> bool:
+        age = self._clock.monotonic() - self._sealed_at
+        if len(self._batch) >= CELLS_MAX or age >= (BUSY_SECONDS if self._batch.telling else QUIET_SECONDS):
+            return True
+        # While earlier batches wait, control does not answer. Hurrying would only make more files.
+        hurry = age >= burning_seconds(nodes) and not self._spool
+        return hurry and self._batch.burns({one.series: one.allowed for one in self.meter.objectives})
+
+
+class Sender:
+    """Worker "slo.send". `led` tells whether control has a leader."""
+
+    name = "slo.send"
+    idle_seconds = 60.0
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, spool: Spool, led: Callable[[], bool]) -> None:
+        self._meta, self._clock, self._spool, self._led = meta, clock, spool, led
+
+    async def work(self) -> Progress:
+        if not self._spool:
+            return Progress.IDLE
+        if not self._led() or self._meta.version(CONTROL_GROUP) < VERSION:
+            return Progress.THROTTLED  # failing would back off, and keep the counts from the new leader for a minute
+        batch, dropped = self._spool.oldest(), ""
+        try:
+            _ = await self._meta.control(batch, deadline=self._clock.monotonic() + CALL_SECONDS)
+        except InvalidArgument:
+            dropped = "refused"  # it would block all later batches for ever
+        await self._spool.remove(batch, dropped=dropped)
+        return Progress.BUSY
+
+
+def burning_seconds(nodes: int) -> float:
+    """Returns how long a node keeps a batch that misses a target, in a cluster of so many nodes."""
+    return max(BURNING_SECONDS, nodes / BURNING_BATCHES_PER_SECOND)

@@ -1,0 +1,105 @@
+"""Gathers what one node counts, minute by minute, until it goes to control as one batch."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.slo.meter import Count
+from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, TallyCause, TallyCell
+
+CAUSES_SENT = 8
+CAUSES_KEPT = 64
+"""These bound the names of each dimension in one cell. The largest stay."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sample:
+    """How an indicator of time stands now. It is bad where there are `codes`, which say why."""
+
+    codes: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    buckets: tuple[str, ...] = ()
+    late_seconds: int = 0
+    """It also holds for so long a time before now, in which it could not be known."""
+
+
+@dataclass(slots=True)
+class _Cell:
+    total: int = 0
+    bad: int = 0
+    seen: int = 0
+    hit: int = 0
+    causes: dict[Dimension, Counter[str]] = field(default_factory=dict)
+
+    def blame(self, dimension: Dimension, names: Mapping[str, int]) -> None:
+        known = self.causes.setdefault(dimension, Counter())
+        known.update(names)
+        if len(known) > CAUSES_KEPT:
+            self.causes[dimension] = Counter(dict(known.most_common(CAUSES_KEPT // 2)))
+
+
+class Batch:
+    """Times are Unix seconds. `excluded` says that a maintenance window is open."""
+
+    def __init__(self) -> None:
+        self._cells: dict[tuple[str, int, bool], _Cell] = {}
+        self.telling = False
+        """It holds more than time in which all was well."""
+
+    def __len__(self) -> int:
+        return len(self._cells)
+
+    def add_count(self, count: Count, *, node: str, now: int, excluded: bool) -> None:
+        cell = self._cell(count.series, now, excluded=excluded)
+        cell.total += count.total
+        cell.bad += count.bad
+        if count.bad:
+            cell.blame(Dimension.NODE, {node: count.bad})
+            cell.blame(Dimension.BUCKET, count.buckets)
+            cell.blame(Dimension.CODE, count.codes)
+        self.telling = True
+
+    def add_time(self, series: str, sample: Sample, seconds: Iterable[int], *, excluded: bool) -> None:
+        """Takes the sample to hold for each of these seconds."""
+        for second in seconds:
+            cell, bit = self._cell(series, second, excluded=excluded), 1 << second % MINUTE
+            cell.seen |= bit
+            if sample.codes and not cell.hit & bit:
+                cell.hit |= bit
+                cell.blame(Dimension.NODE, dict.fromkeys(sample.nodes, 1))
+                cell.blame(Dimension.BUCKET, dict.fromkeys(sample.buckets, 1))
+                cell.blame(Dimension.CODE, dict.fromkeys(sample.codes, 1))
+                self.telling = True
+
+    def burns(self, allowed: Mapping[str, float]) -> bool:
+        """Returns whether some series is worse in here than the share that it is `allowed`."""
+        return any(
+            cell.hit or cell.bad > cell.total * allowed.get(series, 1.0) for (series, _, _), cell in self._cells.items()
+        )
+
+    def cells(self) -> tuple[TallyCell, ...]:
+        return tuple(
+            TallyCell(
+                series=series,
+                start=start,
+                excluded=excluded,
+                total=cell.total,
+                bad=cell.bad,
+                seen=cell.seen,
+                hit=cell.hit,
+                causes=tuple(
+                    TallyCause(dimension=dimension, name=name, bad=bad)
+                    for dimension, names in cell.causes.items()
+                    for name, bad in names.most_common(CAUSES_SENT)
+                ),
+            )
+            for (series, start, excluded), cell in self._cells.items()
+        )
+
+    def _cell(self, series: str, second: int, *, excluded: bool) -> _Cell:
+        key = (series, second // MINUTE * MINUTE, excluded)
+        if key not in self._cells:
+            self._cells[key] = _Cell()
+        return self._cells[key]

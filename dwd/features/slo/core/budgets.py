@@ -1,0 +1,149 @@
+"""Turns sums into error budgets and burn rates.
+
+A budget is time: the share of the period that may be bad. Failed requests consume their share of the time over which
+requests were counted. So one failure among a young cluster's few requests does not spend the budget of 30 days.
+
+Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import NamedTuple
+
+from dwd.base.slo.objectives import Objective, Unit
+from dwd.base.units import DAY_SECONDS, first_few, format_duration
+from dwd.features.slo.core.periods import Period
+from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, SeriesSums, TallySpan, TallySum
+from dwd.meta.core.control.slo_counters.table import MINUTES_KEPT_SECONDS
+
+LOW = 0.1
+WINDOWS = {"5m": 300, "30m": 1_800, "1h": 3_600, "6h": 21_600, "3d": 3 * DAY_SECONDS}
+_HEARD_WINDOW = "6h"
+
+
+class Pair(NamedTuple):
+    """A budget burns while both windows are above the rate. The short one ends the alert soon after the trouble."""
+
+    long: str
+    short: str
+    rate: float
+
+
+PAIRS = {"fast": Pair("1h", "5m", 14.4), "medium": Pair("6h", "30m", 6.0), "slow": Pair("3d", "6h", 1.0)}
+
+
+class State(StrEnum):
+    NO_DATA = "no data"
+    OK = "ok"
+    BURNING = "burning"
+    LOW = "low"
+    EXHAUSTED = "exhausted"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BudgetStatus:
+    """The status of one objective in a period. None, or a missing window, means that there is no data."""
+
+    objective: Objective
+    counts: TallySum
+    budget_left: float | None = None
+    """A share; it is below 0 where the budget is overspent."""
+    budget_seconds: float | None = None
+    """The whole budget. That of drills is not time."""
+    burn: dict[str, float] = field(default_factory=dict)
+    unmeasured_seconds: int = 0
+    """Time of which no node has reported. Only exposure has it, which every running node counts."""
+
+    @property
+    def attained(self) -> float | None:
+        return 1 - self.counts.bad / self.counts.total if self.counts.total else None
+
+    @property
+    def seconds_left(self) -> float | None:
+        return (
+            None if self.budget_left is None or self.budget_seconds is None else self.budget_left * self.budget_seconds
+        )
+
+    @property
+    def sustained(self) -> Mapping[str, float]:
+        """The lesser rate of each pair whose windows both have data."""
+        pairs = {name: pair for name, pair in PAIRS.items() if pair.long in self.burn and pair.short in self.burn}
+        return {name: min(self.burn[pair.long], self.burn[pair.short]) for name, pair in pairs.items()}
+
+    @property
+    def burning(self) -> tuple[str, ...]:
+        """The pairs that are above their rates."""
+        return tuple(name for name, rate in self.sustained.items() if rate > PAIRS[name].rate)
+
+    @property
+    def state(self) -> State:
+        if self.budget_left is None:
+            return State.NO_DATA
+        if self.budget_left < LOW:
+            return State.LOW if self.budget_left > 0 else State.EXHAUSTED
+        return State.BURNING if self.burning else State.OK
+
+
+def below_target(standings: Iterable[BudgetStatus]) -> str:
+    """Says why objectives that miss their targets so far have budget left. It is empty where there are none."""
+    names = [
+        one.objective.name
+        for one in standings
+        if one.attained is not None and one.attained < one.objective.target and (one.budget_left or 0) > 0
+    ]
+    why = "A budget is for the whole period, and only a part of that has been counted."
+    return f"Below the target so far, but within the budget: {first_few(names)}. {why}" if names else ""
+
+
+def unmeasured(standings: Iterable[BudgetStatus]) -> str:
+    """Says how much time the figures lack. It is empty where that is no more than a restart takes."""
+    seconds = max((one.unmeasured_seconds for one in standings), default=0)
+    why = "All nodes were off, or their counts were lost. An outage in that time is in no figure."
+    return f"No node reported on {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
+
+
+def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:
+    """Returns what `budget_status` needs: the period, and while it runs the windows."""
+    whole = TallySpan(width=QUARTER, start=period.start, end=period.end)
+    return (whole,) if period.end <= now else (whole, *(_window(seconds, now) for seconds in WINDOWS.values()))
+
+
+def budget_status(objective: Objective, found: SeriesSums, period: Period, now: int) -> BudgetStatus:
+    """`found` are the sums over `spans_of(period, now)`."""
+    counts, *recent = found.sums
+    burn = _burn(objective, dict(zip(WINDOWS, recent, strict=False)), found.since, now)
+    if not counts.total:
+        return BudgetStatus(objective=objective, counts=counts, burn=burn)
+    share = counts.bad / counts.total
+    if objective.unit is Unit.DRILLS:
+        return BudgetStatus(objective=objective, counts=counts, budget_left=round(1 - share / objective.allowed, 9))
+    measured = counts.total
+    if objective.unit is Unit.REQUESTS:
+        measured = max(1, min(now, period.end) - max(period.start, found.since))
+    # A month that is over has the budget of its measured part, so that its budget and its target give one verdict.
+    budget = objective.allowed * (measured if period.end <= now else period.end - period.start)
+    left = round(1 - share * measured / budget, 9)
+    return BudgetStatus(objective=objective, counts=counts, budget_left=left, budget_seconds=budget, burn=burn)
+
+
+def _window(seconds: int, now: int) -> TallySpan:
+    width = MINUTE if seconds < MINUTES_KEPT_SECONDS else QUARTER
+    return TallySpan(width=width, start=(now - seconds) // width * width, end=now + 2 * MINUTE)
+
+
+def _burn(objective: Objective, recent: Mapping[str, TallySum], since: int, now: int) -> dict[str, float]:
+    if objective.unit is Unit.DRILLS:
+        return {}
+    rates = {}
+    for name, counts in recent.items():
+        length = now - _window(WINDOWS[name], now).start
+        if objective.unit is Unit.SECONDS:
+            # Nodes tell of bad seconds at once, and of good ones each hour. So a silent short window was good.
+            if counts.total or recent[_HEARD_WINDOW].total:
+                rates[name] = counts.bad / length / objective.allowed
+        elif counts.total:
+            rates[name] = counts.bad / counts.total * min(1, max(1, now - since) / length) / objective.allowed
+    return rates

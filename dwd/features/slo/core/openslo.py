@@ -1,0 +1,164 @@
+"""Reads objectives from OpenSLO documents.
+
+It walks the parser's nodes along known paths and builds no objects from them, so tags and aliases can do no harm.
+
+Source: OpenSLO v1, the object SLO with an inline indicator.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Any, NoReturn
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.slo.objectives import APPLIED_MAX, Indicator, Objective, RequestClass, Unit
+from dwd.base.units import DAY_SECONDS, KIB
+
+SOURCE_BYTES_MAX = 64 * KIB
+TARGET_MIN, TARGET_MAX = 0.5, 0.999_999_9
+BOUND_SECONDS_MIN, BOUND_SECONDS_MAX = 0.001, 30 * DAY_SECONDS
+_NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+_BUCKET = re.compile(r"[a-z0-9.-]{3,63}")
+_SPEC_KEYS = ("description", "service", "indicator", "timeWindow", "budgetingMethod", "objectives")
+
+
+def read_objectives(source: str) -> tuple[Objective, ...]:
+    """Raises InvalidArgument slo.invalid, with the field `line`. It takes a while, so call it off the event loop."""
+    import yaml  # noqa: PLC0415 - a node to which nothing is applied never loads it
+
+    if len(source.encode()) > SOURCE_BYTES_MAX:
+        raise _flaw(1, f"a file of objectives has at most {SOURCE_BYTES_MAX} bytes")
+    try:
+        documents = [_Part(node, "the document") for node in yaml.compose_all(source, yaml.SafeLoader)]
+    except yaml.MarkedYAMLError as error:
+        raise _flaw(error.problem_mark.line + 1 if error.problem_mark else 1, f"not YAML: {error.problem}") from None
+    except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
+        raise _flaw(1, "not YAML: it is nested too deeply, or holds characters that are not text") from None
+    found: dict[str, Objective] = {}
+    for document in documents:
+        if document.node.value == "":
+            continue
+        document.need("apiVersion").one_of(["openslo/v1"])
+        if document.need("kind").one_of(["SLO", "Service"]) == "SLO":
+            objective = _objective(document)
+            if objective.name in found:
+                document.refuse(f"repeats the name {objective.name}")
+            if len(found) == APPLIED_MAX:
+                document.refuse(f"is one too many: {APPLIED_MAX} objectives can be applied")
+            found[objective.name] = objective
+    return tuple(found.values())
+
+
+@dataclass(frozen=True, slots=True)
+class _Part:
+    """A node of the YAML parser, with the key that it stands under."""
+
+    node: Any
+    key: str
+
+    def refuse(self, why: str) -> NoReturn:
+        raise _flaw(self.node.start_mark.line + 1, f"{self.key} {why}")
+
+    def fields(self, known: Collection[str] = ()) -> dict[str, _Part]:
+        """With `known`, other keys are refused: a misspelt one would otherwise change the objective in silence."""
+        if self.node.id != "mapping":
+            self.refuse("has to be a mapping")
+        found: dict[str, _Part] = {}
+        for name, value in self.node.value:
+            key = _Part(name, "a key").text()
+            if key in found:
+                _Part(name, self.key).refuse(f"has {key[:40]!r} twice")
+            if known and key not in known:
+                _Part(name, self.key).refuse(f"does not take {key[:40]!r}, but {', '.join(known)}")
+            found[key] = _Part(value, key)
+        return found
+
+    def need(self, key: str) -> _Part:
+        return self.fields().get(key) or self.refuse(f"lacks {key}")
+
+    def only(self) -> _Part:
+        if self.node.id != "sequence" or len(self.node.value) != 1:
+            self.refuse("has to be a list of exactly one element")
+        return _Part(self.node.value[0], self.key)
+
+    def text(self) -> str:
+        return str(self.node.value) if self.node.id == "scalar" else self.refuse("has to be a plain value")
+
+    def one_of(self, words: Iterable[str]) -> str:
+        allowed = list(words)
+        return self.text() if self.text() in allowed else self.refuse(f"has to be {' or '.join(allowed)}")
+
+    def like(self, pattern: re.Pattern[str], what: str) -> str:
+        return self.text() if pattern.fullmatch(self.text()) else self.refuse(f"has to be {what}")
+
+    def number(self, least: float, most: float) -> float:
+        try:
+            number = float(self.text())
+        except ValueError:
+            number = math.nan
+        return number if least <= number <= most else self.refuse(f"has to be a number from {least:.8g} to {most:.8g}")
+
+
+def _objective(document: _Part) -> Objective:
+    spec = document.need("spec")
+    _check_accounting(spec)
+    metric = spec.need("indicator").need("spec")
+    bounded = "thresholdMetric" in metric.fields(("description", "thresholdMetric", "ratioMetric"))
+    source = (metric.need("thresholdMetric") if bounded else metric.need("ratioMetric").need("raw")).need(
+        "metricSource"
+    )
+    source.need("type").one_of(["dwd"])
+    measured = source.need("spec")
+    indicator = Indicator(measured.need("indicator").one_of(Indicator))
+    timed = indicator in {Indicator.LATENCY, Indicator.REPLICATION_LAG}
+    if indicator.unit is not Unit.DRILLS and bounded != timed:
+        metric.refuse(f"of {indicator} has to be a {'thresholdMetric' if timed else 'ratioMetric'}")
+    keys = [
+        "indicator",
+        *["bucket"] * (indicator.unit is not Unit.DRILLS),
+        *["class"] * (indicator is Indicator.LATENCY),
+    ]
+    bucket = measured.fields(keys).get("bucket")
+    target, bound = _aim(spec.need("objectives").only(), bounded=bounded)
+    return Objective(
+        name=document.need("metadata").need("name").like(_NAME, "up to 63 small letters, digits and dashes"),
+        indicator=indicator,
+        target=target,
+        bucket=bucket.like(_BUCKET, "the name of a bucket") if bucket else "",
+        request_class=RequestClass(measured.need("class").one_of(RequestClass)) if "class" in keys else None,
+        bound_seconds=bound,
+    )
+
+
+def _check_accounting(spec: _Part) -> None:
+    """Every objective is kept over 30 days and by calendar month. A document may not ask for anything else."""
+    given = spec.fields(_SPEC_KEYS)
+    if "budgetingMethod" in given:
+        given["budgetingMethod"].one_of(["Occurrences"])
+    if "timeWindow" in given:
+        window = given["timeWindow"].only()
+        window.fields(("duration", "isRolling"))
+        window.need("duration").one_of(["30d"])
+        window.need("isRolling").one_of(["true"])
+
+
+def _aim(aim: _Part, *, bounded: bool) -> tuple[float, float]:
+    """Returns the target, and the bound in seconds."""
+    given = aim.fields(["displayName", "target", "targetPercent", *["op", "value"] * bounded])
+    if ("target" in given) == ("targetPercent" in given):
+        aim.refuse("needs either target or targetPercent")
+    if "target" in given:
+        target = given["target"].number(TARGET_MIN, TARGET_MAX)
+    else:
+        target = round(given["targetPercent"].number(TARGET_MIN * 100, TARGET_MAX * 100) / 100, 12)
+    if not bounded:
+        return target, 0.0
+    aim.need("op").one_of(["lte"])
+    return target, aim.need("value").number(BOUND_SECONDS_MIN, BOUND_SECONDS_MAX)
+
+
+def _flaw(line: int, message: str) -> InvalidArgument:
+    return InvalidArgument("slo.invalid", f"line {line}: {message}", hint="deploy/slo.yaml shows the form", line=line)

@@ -1,0 +1,86 @@
+"""The periods over which budgets are kept: the last 30 days, and calendar months. All times are Unix seconds."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta, tzinfo
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import DAY_SECONDS
+from dwd.meta.core.control.slo_counters.commands import QUARTER
+
+ROLLING_SECONDS = 30 * DAY_SECONDS
+ROLLING = "30 days"
+_MONTH = re.compile(r"(2[0-9]{3})-(0[1-9]|1[0-2])")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Period:
+    """It begins at `start` and ends before `end`. Its days are those of the time zone."""
+
+    name: str
+    start: int
+    end: int
+    zone: str
+
+    def day_starts(self) -> list[int]:
+        """Returns the start of the period, and every midnight in it."""
+        first = self.local(self.start).date()
+        days = (first + timedelta(days=n) for n in range(1, (self.end - self.start) // DAY_SECONDS + 3))
+        return [self.start, *(at for day in days if self.start < (at := _midnight(day, self.zone)) < self.end)]
+
+    def local(self, at: int) -> datetime:
+        return datetime.fromtimestamp(at, _zone(self.zone))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Exclusion:
+    """A maintenance window: what is counted in it consumes no budget."""
+
+    start: int
+    end: int
+    why: str
+
+
+def rolling(now: int, zone: str) -> Period:
+    """Returns the 30 days that end with the present quarter of an hour."""
+    end = (now // QUARTER + 1) * QUARTER
+    return Period(name=ROLLING, start=end - ROLLING_SECONDS, end=end, zone=zone)
+
+
+def calendar_month(month: str, zone: str, *, start: int | None = None) -> Period:
+    """`start` is where the month before was closed. So a change of the time zone loses no hour and doubles none."""
+    first, end = (_midnight(date.fromisoformat(f"{one}-01"), zone) for one in (month, shifted(month, 1)))
+    return Period(name=month, start=first if start is None else start, end=end, zone=zone)
+
+
+def month_at(now: int, zone: str) -> str:
+    return f"{datetime.fromtimestamp(now, _zone(zone)):%Y-%m}"
+
+
+def month_named(text: str, now: int, zone: str) -> str:
+    """Reads "2026-11", "this" or "last". Raises InvalidArgument."""
+    if text in {"this", "last"}:
+        return shifted(month_at(now, zone), 0 if text == "this" else -1)
+    if _MONTH.fullmatch(text) is None:
+        raise InvalidArgument("slo.month", f"{text[:20]!r} is no month", hint="write it like 2026-11, this or last")
+    return text
+
+
+def shifted(month: str, months: int) -> str:
+    year, index = divmod(int(month[:4]) * 12 + int(month[5:]) - 1 + months, 12)
+    return f"{year:04}-{index + 1:02}"
+
+
+def _midnight(day: date, zone: str) -> int:
+    return int(datetime(day.year, day.month, day.day, tzinfo=_zone(zone)).timestamp())
+
+
+def _zone(name: str) -> tzinfo:
+    """A report may have been stored by a node that knows more zones than this one."""
+    try:
+        return ZoneInfo(name)
+    except ZoneInfoNotFoundError:
+        return UTC

@@ -1,0 +1,41 @@
+"""The settings of the cluster that steer SLOs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import SWITCH, Kind
+
+
+@dataclass(frozen=True, slots=True)
+class TimeZone(Kind[str]):
+    """A name of the IANA time zone database."""
+
+    @property
+    def allowed(self) -> str:
+        return "a time zone such as UTC or Europe/Berlin"
+
+    def parse(self, text: str) -> str:
+        if text == "UTC":
+            return text
+        try:
+            return ZoneInfo(text).key
+        except (ZoneInfoNotFoundError, OSError):
+            raise ValueError(text) from None
+
+
+HOLD_RISKY_WORK = Setting(
+    name="slo.hold_risky_work",
+    kind=SWITCH,
+    default=False,
+    affects="While an error budget is under 10 %, rebalancing waits, and so do new jobs that change a bucket's profile "
+    "or merge shards. Repair never waits.",
+)
+TIME_ZONE = Setting(
+    name="slo.time_zone",
+    kind=TimeZone(),
+    default="UTC",
+    affects="The days and months of SLO reports begin at midnight in this time zone. Stored reports keep their own.",
+)

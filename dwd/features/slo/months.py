@@ -1,0 +1,151 @@
+"""Makes, stores and sends the reports of calendar months."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.json_form import from_json
+from dwd.base.reports.html_form import as_html
+from dwd.base.reports.markdown_form import as_markdown
+from dwd.base.slo.objectives import Objective
+from dwd.features.slo.collector import QUIET_SECONDS
+from dwd.features.slo.core.periods import Period, calendar_month, month_at, month_named, shifted
+from dwd.features.slo.core.report import NO_DATA, Report, sheet_of, verdict_of
+from dwd.features.slo.reader import SloReader
+from dwd.meta import events
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.records.commands import ABSENT, ListRecords
+from dwd.meta.core.control.slo_counters.commands import QUARTER
+from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
+from dwd.meta.records import CALL_SECONDS, Records
+from dwd.runtime.worker import Progress
+
+REPORTS_KEPT = 60
+GRACE_SECONDS = int(2 * QUIET_SECONDS)
+"""A month is closed so long after its end. By then every running node has sent its last counts of it."""
+_KIND = "slo.report"
+
+
+class MonthlyReports:
+    """Provides the monthly reports. It is stateless, and reads as `SloReader` does."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta = meta
+        self._reader = SloReader(meta, clock)
+
+    async def names(self) -> list[str]:
+        """Returns the months whose reports are stored, oldest first."""
+        paths: list[str] = []
+        more = True
+        while more:
+            page = await self._reader.read(ListRecords(prefix=f"{_KIND}/", after=paths[-1] if paths else ""))
+            paths += [row.path for row in page.records]
+            more = page.more
+        return [path.removeprefix(f"{_KIND}/") for path in paths]
+
+    async def stored(self, month: str) -> tuple[Report | None, int]:
+        """Returns a stored report with its revision."""
+        page = await self._reader.read(ListRecords(prefix=f"{_KIND}/{month}", limit=1))
+        if not page.records:
+            return None, ABSENT
+        return await asyncio.to_thread(from_json, Report, page.records[0].body), page.records[0].revision
+
+    async def report(self, name: str) -> Report:
+        """Returns the stored report of a month, or one made of the counts. Raises InvalidArgument, NotFound."""
+        now = self._reader.now
+        month = month_named(name, now, self._reader.zone)
+        found, _ = await self.stored(month)
+        if found is not None and found.period.end <= now:  # else a clock that was ahead has stored it
+            return found
+        period = await self.period(month)
+        if not now - QUARTERS_MAX * QUARTER <= period.start <= now:
+            hint = "`dwctl slo report --list` shows the stored reports"
+            raise NotFound("slo.no_report", f"there is neither a report nor a count of {month}", hint=hint)
+        return await self.made(self._reader.catalogue.known(), period)
+
+    async def period(self, month: str) -> Period:
+        before, _ = await self.stored(shifted(month, -1))
+        return calendar_month(month, self._reader.zone, start=before.period.end if before else None)
+
+    async def made(self, objectives: Sequence[Objective], period: Period) -> Report:
+        ledger, cluster = self._reader, self._meta.view.topology().cluster
+        return Report(
+            cluster=cluster.name if cluster else "",
+            period=period,
+            made=ledger.now,
+            explanations=tuple(
+                [await ledger.explain(one, period) for one in await ledger.standings(objectives, period)]
+            ),
+            maintenance=ledger.maintenance(period),
+        )
+
+
+class ReportWorker:
+    """Worker "slo.report": the control group's leader stores each month's report, and passes it to `send`.
+
+    A report is stored before it is sent, and marked afterwards. So `send` must ignore an edition that it already got.
+    """
+
+    name = "slo.report"
+    idle_seconds = 300.0
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, send: Callable[[Report], Awaitable[None]]) -> None:
+        self._meta, self._clock, self._send = meta, clock, send
+        self._reader, self._months = SloReader(meta, clock), MonthlyReports(meta, clock)
+        self._records = Records(_KIND, Report, meta=meta, clock=clock)
+
+    async def work(self) -> Progress:
+        if self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION:
+            running = month_at(self._reader.now - GRACE_SECONDS, self._reader.zone)
+            for back in (2, 1):  # the cluster may have been off for a month
+                await self._close(shifted(running, -back), amending=back == 1)
+        return Progress.IDLE
+
+    async def _close(self, month: str, *, amending: bool) -> None:
+        report, revision = await self._months.stored(month)
+        newer = await self._first(month) if report is None else await self._amended(report) if amending else None
+        if newer is not None:
+            report, revision = newer, await self._records.put(month, newer, expected=revision)
+        if report is None or report.sent:
+            return
+        await self._send(report)
+        text, key = f"{report.title}: {report.verdict}", f"slo.report/{month}/{report.edition}"
+        deadline = self._clock.monotonic() + CALL_SECONDS
+        await events.record(self._meta, RecordEvent(kind="slo.reported", text=text, key=key), deadline=deadline)
+        for old in (await self._months.names())[:-REPORTS_KEPT]:
+            await self._records.remove(old)
+        await self._records.put(month, replace(report, sent=True), expected=revision)
+
+    async def _first(self, month: str) -> Report | None:
+        objectives, period = self._reader.catalogue.known(), await self._months.period(month)
+        if all(verdict_of(one) == NO_DATA for one in await self._reader.standings(objectives, period)):
+            return None
+        return replace(await self._months.made(objectives, period), edition=1)
+
+    async def _amended(self, old: Report) -> Report | None:
+        """Takes in counts that came late. It is sent again only if they hold something bad or turn a verdict."""
+        objectives = [one.objective for one in old.standings]
+        pairs = list(zip(old.standings, await self._reader.standings(objectives, old.period), strict=True))
+        gains = [now.counts.total - then.counts.total for then, now in pairs]
+        if min(gains) < 0 or not any(gains):  # less means that control has forgotten counts
+            return None
+        same = all((then.counts.bad, verdict_of(then)) == (now.counts.bad, verdict_of(now)) for then, now in pairs)
+        made = await self._months.made(objectives, old.period)
+        return replace(made, edition=old.edition + (not same), sent=old.sent and same)
+
+
+def rendered(report: Report, form: str) -> bytes:
+    """Returns the report as a file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
+    if form == "pdf":
+        from dwd.base.reports.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
+
+        return as_pdf(sheet_of(report))
+    if form not in {"markdown", "html"}:
+        raise InvalidArgument("slo.format", f"there is no format {form[:16]!r}", hint="say markdown, html or pdf")
+    return (as_html if form == "html" else as_markdown)(sheet_of(report))

@@ -1,0 +1,88 @@
+"""Service level objectives: their budgets, what consumed them, and the monthly reports."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from dwd.api.console.graph import Graph, Line
+from dwd.api.console.history import SPANS, chosen_span, recorded
+from dwd.api.console.options import ROOT
+from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.downloads import attachment
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import InvalidArgument
+
+FORMATS = {"pdf": "pdf", "html": "html", "markdown": "md"}
+"""The formats of a report, with the endings of their files."""
+PERIODS = {"": "Last 30 days", "this": "This month", "last": "Last month"}
+
+
+async def _page(view: View) -> Values:
+    return {"periods": PERIODS, "span": chosen_span(view), "spans": SPANS}
+
+
+async def _objectives(view: View) -> Values:
+    return {"status": await view.look("Slos/GetSloStatus", month=view.arguments["month"])}
+
+
+async def _reports(view: View) -> Values:
+    return {"months": (await view.look("Slos/ListSloReports")).months[::-1], "formats": FORMATS}
+
+
+async def _explanation(view: View) -> Values:
+    found = await view.look("Slos/ExplainObjective", name=view.arguments["objective"], month=view.arguments["month"])
+    return {"found": found, "days": _days(found)}
+
+
+def _days(found: Any) -> Graph:
+    target = found.standing.objective.target
+    lines = (
+        Line(label="bad", values=[day.bad / day.total if day.total else None for day in found.days]),
+        Line(label="allowed", values=[1 - target] * len(found.days), tone="warn", dashed=True),
+    )
+    return Graph(unix_ms=[day.from_unix_ms for day in found.days], lines=lines, unit="%", dots=True)
+
+
+async def _burn(view: View) -> Values:
+    objective = {"label": "objective", "value": view.arguments["objective"]}
+    windows = {"label": "window", "match": "=~", "value": "5m|1h"}
+    queries = (
+        {"metric": "dwd.slo.budget.left", "read": "min", "where": [objective], "combine": "min"},
+        {"metric": "dwd.slo.burn", "read": "max", "where": [objective, windows], "by": ["window"], "combine": "max"},
+    )
+    past = await recorded(view, queries, SPANS[chosen_span(view)])
+    rates = [Line(label=f"over {window}", values=values) for window, values in past.series(1).items()]
+    return {
+        "budget": Graph(unix_ms=past.unix_ms, lines=[Line(label="left", values=past.values(0))], unit="%"),
+        "rates": Graph(unix_ms=past.unix_ms, lines=rates),
+    }
+
+
+async def _report(transfer: Transfer) -> Reply:
+    arguments = transfer.view.arguments
+    if (wanted := arguments["format"]) not in FORMATS:
+        raise InvalidArgument("console.format", "there is no such format", hint=f"choose one of {', '.join(FORMATS)}")
+    report = await transfer.view.call("Slos/GetSloReport", month=arguments["month"], format=wanted)
+    return Reply(headers=attachment(f"slo-report-{report.month}.{FORMATS[wanted]}"), body=report.content)
+
+
+PAGES = (
+    Page(
+        path=f"{ROOT}/slos",
+        title="SLOs",
+        template="slos.html",
+        section=Section.WATCH,
+        query=("month",),
+        load=_page,
+        parts=(Part(name="objectives", load=_objectives), Part(name="reports", load=_reports, seconds=None)),
+        doors=(TransferRoute(method="GET", path=f"{ROOT}/slos/reports/{{month}}", query=("format",), handle=_report),),
+    ),
+    Page(
+        path=f"{ROOT}/slos/{{objective}}",
+        title="Objective {objective}",
+        template="slo.html",
+        query=("month", "span"),
+        load=_page,
+        parts=(Part(name="explanation", load=_explanation, seconds=10), Part(name="burn", load=_burn, seconds=30)),
+    ),
+)

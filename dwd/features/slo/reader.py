@@ -1,0 +1,116 @@
+"""Reads error budgets from the local control replica. It needs no quorum and wakes nobody, so it works in an outage."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.slo.objectives import Indicator, Objective, Unit
+from dwd.features.slo.catalogue import Catalogue
+from dwd.features.slo.collector import QUIET_SECONDS
+from dwd.features.slo.core.budgets import BudgetStatus, budget_status, spans_of
+from dwd.features.slo.core.burns import Burn
+from dwd.features.slo.core.burns import spans_of as spans_around
+from dwd.features.slo.core.explanation import CONSUMERS_MAX, EVENT_SECONDS, Episode, Explanation, explained, with_event
+from dwd.features.slo.core.periods import ROLLING, Exclusion, Period, rolling
+from dwd.features.slo.core.slo_settings import TIME_ZONE
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import ListEvents, Severity
+from dwd.meta.core.control.slo_counters.commands import QUARTER, ListTallies, SumTallies, TallySpan
+from dwd.meta.core.query import Query
+from dwd.meta.records import CALL_SECONDS, Records
+
+A = TypeVar("A")
+
+EVENTS_MAX = 100
+EXCLUSIONS_MAX = 200
+_ONE = "log"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaintenanceLog:
+    """The maintenance windows that have begun, keyed by silence name. Alerting keeps them only briefly."""
+
+    windows: dict[str, Exclusion]
+
+
+class SloReader:
+    """A stateless reader. Every call raises Unavailable on a node without a replica of the control group."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._log = Records("slo.maintenance", MaintenanceLog, meta=meta, clock=clock)
+        self.catalogue = Catalogue(meta, clock)
+
+    @property
+    def now(self) -> int:
+        """The current time in Unix seconds."""
+        return self._clock.unix_ms() // 1000
+
+    @property
+    def zone(self) -> str:
+        return TIME_ZONE.of(self._meta.view.topology())
+
+    def rolling(self) -> Period:
+        return rolling(self.now, self.zone)
+
+    async def current(self) -> tuple[BudgetStatus, ...]:
+        """Returns the status of each active objective over the last 30 days."""
+        return await self.standings(self.catalogue.known(), self.rolling())
+
+    async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
+        """Returns the counts of the objectives of requests over the spans of `dwd.features.slo.core.burns.spans_of`."""
+        objectives = [one for one in self.catalogue.known() if one.unit is Unit.REQUESTS]
+        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_around(since, self.now, skipped))
+        found = zip(objectives, (await self.read(query)).series, strict=True)
+        return tuple(Burn(objective=one, before=told.sums[0], since=told.sums[1]) for one, told in found)
+
+    async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
+        now = self._now_in(period)
+        found = await self.read(SumTallies(series=tuple(one.series for one in objectives), spans=spans_of(period, now)))
+        pairs = zip(objectives, found.series, strict=True)
+        return tuple([await self._with_gaps(budget_status(one, sums, period, now), period) for one, sums in pairs])
+
+    async def _with_gaps(self, one: BudgetStatus, period: Period) -> BudgetStatus:
+        """Ignores the last hour, for which the nodes may not have reported their good time yet."""
+        end = min(period.end, int(self.now - QUIET_SECONDS) // QUARTER * QUARTER)
+        if one.objective.indicator is not Indicator.EXPOSURE or one.objective.bucket or end <= period.start:
+            return one
+        span = TallySpan(width=QUARTER, start=period.start, end=end)
+        (found,) = (await self.read(SumTallies(series=(one.objective.series,), spans=(span,)))).series
+        missing = end - max(period.start, found.since or end) - found.sums[0].total - found.sums[0].excluded_total
+        return replace(one, unmeasured_seconds=max(0, missing))
+
+    async def explain(self, one: BudgetStatus, period: Period) -> Explanation:
+        query = ListTallies(series=one.objective.series, start=period.start, end=period.end, causes=CONSUMERS_MAX)
+        found = explained(one, await self.read(query), period, self.now)
+        return replace(found, episodes=tuple([await self._with_event(episode) for episode in found.episodes]))
+
+    def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
+        return tuple(one for one in self._windows().values() if one.start < period.end and period.start < one.end)
+
+    async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
+        """Adds the windows that have begun to the log. Writes only what is new. Raises what proposing raises."""
+        known, begun = self._windows(), {name: one for name, one in windows.items() if one.start <= self.now}
+        if any(known.get(name) != one for name, one in begun.items()):
+            latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
+            if dict(latest) != known:
+                await self._log.put(_ONE, MaintenanceLog(windows=dict(latest)))
+
+    async def read(self, query: Query[A]) -> A:
+        return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
+
+    def _now_in(self, period: Period) -> int:
+        """Treats the rolling 30 days as still open, even if a quarter has ended since the period was created."""
+        return min(self.now, period.end - 1) if period.name == ROLLING else self.now
+
+    def _windows(self) -> dict[str, Exclusion]:
+        return next((kept.value.windows for kept in self._log.known(self._meta.view)), {})
+
+    async def _with_event(self, episode: Episode) -> Episode:
+        since_ms = (episode.start - EVENT_SECONDS) * 1000
+        asked = (ListEvents(since_unix_ms=since_ms, severity=least, limit=EVENTS_MAX) for least in Severity)
+        return with_event(episode, [event for query in asked for event in (await self.read(query)).events])

@@ -1,0 +1,101 @@
+"""Looks at the indicators that count time: exposure and replication lag. It reads memory, and asks nobody."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, GroupId, stamp_ms
+from dwd.base.slo.objectives import Indicator, Objective
+from dwd.blocks.healing.counts import WalkCounts
+from dwd.features.slo.core.batch import CAUSES_SENT, Sample
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.local import Consensus
+from dwd.regions.replication.lag_watch import LagWatch
+
+LEADERLESS_SECONDS = 10.0
+"""No election takes so long while a majority of control's voters is there."""
+LAG_AGE_SECONDS_MAX = 60.0
+LATE_SECONDS_MAX = 900
+_TICK_SECONDS = 1.0
+"""The samples of one tick are taken within this time."""
+
+
+class Samplers:
+    """Implements `Sampler`. `blocks` returns how the blocks of the shards led here stand.
+
+    `uncounted` names the shards that it lacks so far. What their first count finds is charged from the election on.
+    """
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        host: Consensus,
+        clock: Clock,
+        blocks: Callable[[], WalkCounts],
+        lag: LagWatch,
+        uncounted: Callable[[], Iterable[GroupId]],
+    ) -> None:
+        self._meta, self._host, self._clock, self._blocks, self._lag = meta, host, clock, blocks, lag
+        self._led_at = self._counted_at = clock.monotonic()
+        self._uncounted, self._count_seconds, self._degraded = uncounted, 0, 0
+        self._uncounted_since: dict[GroupId, float] = {}
+
+    def __call__(self, objective: Objective, /) -> Sample | None:
+        return (
+            self._exposure(objective.bucket) if objective.indicator is Indicator.EXPOSURE else self._lagging(objective)
+        )
+
+    def _exposure(self, bucket: str) -> Sample:
+        """Rows are data too: small objects lie in them, and no block is found without them."""
+        host, now = self._host, self._clock.monotonic()
+        if host.leader_node(CONTROL_GROUP):
+            self._led_at = now
+        down = {row.node: row.name for row in self._meta.view.topology().nodes if row.liveness is Liveness.DOWN}
+        groups = ((CONTROL_GROUP, *self._meta.holders(bucket)) if bucket else host.groups()) if down else ()
+        voters = (
+            one.node for group in groups if host.leads(group) for one in host.status(group).configuration.voters()
+        )
+        blocks = self._blocks()
+        late = self._late_seconds(now, blocks.degraded)
+        degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
+        found = {
+            "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
+            "meta.voter_down": any(node in down for node in voters),
+            "blocks.degraded": degraded,
+        }
+        return Sample(
+            codes=tuple(code for code, holds in found.items() if holds),
+            late_seconds=late if degraded else 0,
+            nodes=tuple(down.values())[:CAUSES_SENT],
+            buckets=()
+            if not degraded
+            else (bucket,)
+            if bucket
+            else tuple(sorted(blocks.degraded_buckets)[:CAUSES_SENT]),
+        )
+
+    def _late_seconds(self, now: float, degraded: int) -> int:
+        """Returns how long the first count of a shard took, if it has added degraded blocks since the last tick."""
+        before = self._uncounted_since
+        self._uncounted_since = {group: before.get(group, now) for group in self._uncounted()}
+        began = [before[group] for group in before.keys() - self._uncounted_since if self._host.leads(group)]
+        has_grown, self._degraded = degraded > self._degraded, degraded
+        if began and has_grown:
+            self._counted_at, self._count_seconds = now, min(int(now - min(began)), LATE_SECONDS_MAX)
+        return self._count_seconds if now - self._counted_at < _TICK_SECONDS else 0
+
+    def _lagging(self, objective: Objective) -> Sample | None:
+        federation, age = self._meta.view.federation(), self._lag.age_seconds
+        if federation is None or not federation.peers() or age > LAG_AGE_SECONDS_MAX:
+            return None
+        limit_ms = self._clock.unix_ms() - (age + objective.bound_seconds) * 1000
+        backlogs = self._lag.of_bucket(objective.bucket) if objective.bucket else self._lag.backlogs
+        late = [one for one in backlogs if one.operations and stamp_ms(one.oldest) < limit_ms]
+        regions = {one.region for one in late}
+        return Sample(
+            codes=tuple(f"region {one.name}" for one in federation.peers() if one.number in regions),
+            buckets=tuple(dict.fromkeys(one.bucket for one in late))[:CAUSES_SENT],
+        )

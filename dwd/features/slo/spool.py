@@ -1,0 +1,161 @@
+"""Keeps a node's batches on its disk until control has them.
+
+    slo/STREAM.SEQUENCE   one batch as JSON; the file of the batch that is still being filled is replaced as it grows
+
+Each start of the daemon begins a new stream. It sends the files of earlier streams first, as they are.
+
+Invariant: a batch does not change once it is sealed. Control knows a batch by its stream and its number, so a file
+that outlives its sending is not counted again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import threading
+from collections import deque
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+
+from dwd.base.errors import Corrupt, DwError
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import MIB
+from dwd.meta.core.control.slo_counters.commands import AddTallies, TallyCell
+from dwd.runtime.files import Files
+from dwd.runtime.observability.metrics import Audience, counter
+
+SPOOL_BYTES_MAX = 4 * MIB
+"""Beyond it the oldest batches are dropped."""
+_FILE = re.compile(r"[0-9a-f-]+\.[0-9]{10}")
+
+_DROPPED = counter(
+    "dwd.slo.batches.dropped",
+    "Batches of SLO counts that never reached control",
+    "{batch}",
+    labels=("reason",),
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.slo")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Spooled:
+    """What a file holds. It may only gain fields, and those need defaults."""
+
+    batch: AddTallies
+    format: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class _Sealed:
+    name: str
+    content: bytes
+    since: int
+
+
+class Spool:
+    """A disk that fails stops nothing: the batches then live in memory alone."""
+
+    def __init__(self, files: Files, directory: Path, stream: str) -> None:
+        self._files, self._directory, self._stream = files, directory, stream
+        self._sealed = deque[_Sealed]()
+        self._bytes = 0
+        self._sequence = 1
+        self._failing = False
+        self._writing = threading.Lock()
+        """A write goes on in its thread when its caller is cancelled."""
+
+    def __len__(self) -> int:
+        return len(self._sealed)
+
+    @property
+    def since(self) -> int | None:
+        """The first minute of the oldest sealed batch, in Unix seconds."""
+        return self._sealed[0].since if self._sealed else None
+
+    async def load(self) -> None:
+        """Takes in what earlier runs have left."""
+        for one in await asyncio.to_thread(self._read_all):
+            self._sealed.append(one)
+            self._bytes += len(one.content)
+
+    async def save(self, cells: tuple[TallyCell, ...]) -> None:
+        """Makes the batch that is being filled durable."""
+        _ = await asyncio.to_thread(self._write, self._batch(cells))
+
+    async def seal(self, cells: tuple[TallyCell, ...]) -> None:
+        """Ends the batch with these cells. If this is cancelled, the batch is still being filled."""
+        self._sealed.append(sealed := await asyncio.to_thread(self._write, self._batch(cells)))
+        self._sequence += 1
+        self._bytes += len(sealed.content)
+
+    async def trim(self) -> None:
+        while self._bytes > SPOOL_BYTES_MAX:
+            await self.remove(self.oldest(), dropped="overflow")
+
+    def oldest(self) -> AddTallies:
+        """Returns the sealed batch that is to be sent next. There has to be one."""
+        return from_json(Spooled, self._sealed[0].content).batch
+
+    async def remove(self, batch: AddTallies, *, dropped: str = "") -> None:
+        """Forgets the oldest batch, if it is still this one. `dropped` says why control does not have it."""
+        if not self._sealed or self._sealed[0].name != _name_of(batch):
+            return
+        gone = self._sealed.popleft()
+        self._bytes -= len(gone.content)
+        if dropped:
+            _DROPPED.add(reason=dropped)
+        with suppress(DwError, OSError):
+            await asyncio.to_thread(self._files.remove, self._directory / gone.name)
+
+    def _batch(self, cells: tuple[TallyCell, ...]) -> AddTallies:
+        return AddTallies(stream=self._stream, sequence=self._sequence, cells=cells)
+
+    def _write(self, batch: AddTallies) -> _Sealed:
+        content = to_json(Spooled(batch=batch))
+        with self._writing:
+            try:
+                if not self._files.exists(self._directory):
+                    self._files.make_directory(self._directory)
+                self._files.write_durably(self._directory / _name_of(batch), content)
+            except (DwError, OSError) as error:
+                if not self._failing:
+                    _log.warning("SLO counts are kept in memory only", error=str(error))
+                self._failing = True
+            else:
+                self._failing = False
+        return _sealed(batch, content)
+
+    def _read_all(self) -> list[_Sealed]:
+        found = []
+        try:
+            for name in self._files.list(self._directory) if self._files.exists(self._directory) else ():
+                if (one := self._read(name)) is not None:
+                    found.append(one)
+                else:
+                    self._files.remove(self._directory / name)
+        except (DwError, OSError) as error:
+            _log.warning("SLO counts of the last run cannot be read", error=str(error))
+        return found
+
+    def _read(self, name: str) -> _Sealed | None:
+        """Returns None for a damaged file, and for the temporary file of a write that was cut off."""
+        if _FILE.fullmatch(name) is None:
+            return None
+        content = self._files.read(self._directory / name)
+        try:
+            return _sealed(from_json(Spooled, content).batch, content)
+        except Corrupt:
+            _DROPPED.add(reason="damaged")
+            return None
+
+
+def _name_of(batch: AddTallies) -> str:
+    return f"{batch.stream}.{batch.sequence:010}"
+
+
+def _sealed(batch: AddTallies, content: bytes) -> _Sealed:
+    return _Sealed(_name_of(batch), content, min((cell.start for cell in batch.cells), default=0))

@@ -1,0 +1,103 @@
+"""Refreshes the error budgets, for the gauges on the control group's leader and to pause rebalancing on every node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.slo.admission import Admission
+from dwd.features.slo.core.budgets import BudgetStatus
+from dwd.features.slo.core.periods import Exclusion
+from dwd.features.slo.reader import SloReader
+from dwd.features.slo.spool import Spool
+from dwd.meta.client import MetaClient
+from dwd.runtime.observability.metrics import Audience, Gauge, Reading, gauge
+from dwd.runtime.worker import Progress
+
+_ONE = ("objective",)
+_BURN = gauge(
+    "dwd.slo.burn",
+    "How fast an error budget burns: at 1 it lasts exactly 30 days",
+    labels=("objective", "window"),
+    needed_by=Audience.ON_CALL,
+)
+_SUSTAINED = gauge(
+    "dwd.slo.burn.sustained",
+    "The lesser burn rate of a long window and its short one",
+    labels=("objective", "pair"),
+    needed_by=Audience.ON_CALL,
+)
+_LEFT = gauge("dwd.slo.budget.left", "Share of an error budget that is left", labels=_ONE, needed_by=Audience.ON_CALL)
+_TIME = gauge(
+    "dwd.slo.budget.time", "Time that is left of an error budget", "s", labels=_ONE, needed_by=Audience.OWNERS
+)
+_ATTAINED = gauge("dwd.slo.attained", "Share that was good over 30 days", labels=_ONE, needed_by=Audience.OWNERS)
+_TARGET = gauge("dwd.slo.target", "Share that has to be good", labels=_ONE, needed_by=Audience.OWNERS)
+_UNSENT = gauge(
+    "dwd.slo.unsent.age", "Age of the oldest SLO counts that wait for control", "s", needed_by=Audience.ON_CALL
+)
+_FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
+    _LEFT: lambda one: one.budget_left,
+    _TIME: lambda one: one.seconds_left,
+    _ATTAINED: lambda one: one.attained,
+    _TARGET: lambda one: one.objective.target,
+}
+
+
+class BudgetWatch:
+    """Worker "slo.budgets". Each poll calls `hold` with whether rebalancing must wait."""
+
+    name = "slo.budgets"
+    idle_seconds = 5.0
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        clock: Clock,
+        maintenance: Callable[[], dict[str, Exclusion]],
+        hold: Callable[[bool], None],
+    ) -> None:
+        self._meta, self._maintenance, self._hold = meta, maintenance, hold
+        self._reader, self._admission = SloReader(meta, clock), Admission(meta, clock)
+        self._exported: tuple[BudgetStatus, ...] = ()
+
+    async def work(self) -> Progress:
+        if self._meta.view.topology_or_none() is None:
+            return Progress.IDLE
+        leads = self._meta.leads(CONTROL_GROUP)
+        try:
+            standings = await self._reader.current() if leads or self._admission.binds else ()
+        except BaseException:
+            self._exported = ()  # old figures would pass for present ones
+            raise
+        self._exported = standings if leads else ()
+        self._hold(bool(self._admission.blocker(standings)))
+        if leads:
+            await self._reader.log_maintenance(self._maintenance())
+        return Progress.IDLE
+
+    @contextmanager
+    def exported(self, spool: Spool) -> Iterator[None]:
+        """Feeds the gauges meanwhile."""
+        with ExitStack() as stack:
+            for instrument, pick in _FIGURES.items():
+                stack.callback(instrument.watch(partial(self._figures, pick)))
+            stack.callback(_BURN.watch(partial(self._rates, "window", lambda one: one.burn)))
+            stack.callback(_SUSTAINED.watch(partial(self._rates, "pair", lambda one: one.sustained)))
+            stack.callback(_UNSENT.watch(lambda: max(0, self._reader.now - (spool.since or self._reader.now))))
+            yield
+
+    def _figures(self, pick: Callable[[BudgetStatus], float | None]) -> Reading:
+        found = ((pick(one), one.objective.name) for one in self._exported)
+        return [(value, {"objective": name}) for value, name in found if value is not None]
+
+    def _rates(self, label: str, pick: Callable[[BudgetStatus], Mapping[str, float]]) -> Reading:
+        return [
+            (rate, {"objective": one.objective.name, label: name})
+            for one in self._exported
+            for name, rate in pick(one).items()
+        ]

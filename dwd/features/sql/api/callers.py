@@ -1,0 +1,26 @@
+"""Identifies the caller of a query that arrives through the admin API."""
+
+from __future__ import annotations
+
+from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.features.sql.ports import Requester
+from dwd.net.middleware.current import served
+from dwd.net.pki.peers import Peer
+
+
+def operator_asker(context: AdminContext, peer: Peer) -> Requester:
+    """Must be called in the handler before its first yield. Raises PermissionDenied if the peer is not an operator."""
+    role = context.role_of(peer)
+
+    async def confirm() -> None:
+        await context.meta.freshness.ensure()
+        try:
+            in_force = context.role_of(peer) is role and context.clock.unix_ms() < peer.expires_unix_ms
+        except PermissionDenied as error:
+            raise Unauthenticated(error.code, error.message, hint=error.hint) from None
+        if not in_force:
+            message = f"{peer} has expired, or has another role now"
+            raise Unauthenticated("operator.changed", message, hint="send the query again")
+
+    return Requester(request=served(), caller=OPERATOR, role=role, confirm=confirm)

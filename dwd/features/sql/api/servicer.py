@@ -1,0 +1,126 @@
+"""The Sql service. A query runs on the node that was called; the other methods ask every node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Collection
+from contextlib import aclosing
+from dataclasses import asdict
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.filters import caller_filter
+from dwd.api.admin.scopes import scope_of
+from dwd.api.plugins.access import RUNNING
+from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
+from dwd.base.ids import NodeId
+from dwd.base.units import first_few
+from dwd.features.sql.api.callers import operator_asker
+from dwd.features.sql.api.statements import replies_of, statement_of
+from dwd.features.sql.service.history import Entry
+from dwd.features.sql.service.queries import HISTORY_MAX, QueryService
+from dwd.features.sql.service.settings import DAILY_BYTES
+from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.rows import Role
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import sql_pb2 as pb
+from dwd.pb.admin.v1 import sql_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+LISTED_DEFAULT = 50
+SEE_ALL = RUNNING | {Role.AUDITOR}
+
+
+class SqlServicer(sql_pb2_grpc.SqlServicer):
+    """One a node."""
+
+    def __init__(self, context: AdminContext, queries: QueryService) -> None:
+        self._context, self._queries = context, queries
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        sql_pb2_grpc.add_SqlServicer_to_server(self, server)
+
+    async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
+        asker = operator_asker(self._context, peer_of(context))
+        replies = self._queries.messages(asker, statement_of(request), lambda part: replies_of(part, asker.request.id))
+        async with aclosing(replies):
+            async for reply in replies:
+                yield reply
+
+    async def ListQueries(self, request: pb.ListQueriesRequest, context: Context) -> pb.ListQueriesReply:
+        peer, limit = peer_of(context), min(request.limit or LISTED_DEFAULT, HISTORY_MAX)
+        own, request.user = self._only_own(peer, SEE_ALL), caller_filter(request.user)
+        if own and request.user not in {"", own}:
+            return pb.ListQueriesReply()
+        request.user = request.user or own
+        entries = self._queries.history if request.ended else self._queries.under_way()
+        wanted = [
+            one for one in entries if request.user in {"", one.user} and (one.techniques or not request.suspicious)
+        ]
+        found = [self._info(entry) for entry in wanted[-limit:]]
+        answers, silent = await self._ask_others(peer, lambda stub: stub.ListQueries, request)
+        found += [query for answer in answers for query in answer.queries]
+        found.sort(key=lambda query: query.began_unix_ms)
+        return pb.ListQueriesReply(queries=found[-limit:], silent_nodes=silent)
+
+    async def CancelQuery(self, request: pb.CancelQueryRequest, context: Context) -> pb.QueryInfo:
+        peer = peer_of(context)
+        request.user = self._only_own(peer, RUNNING) or request.user
+        if (entry := await self._queries.cancel(request.id, user=request.user)) is not None:
+            return self._info(entry)
+        answers, silent = await self._ask_others(peer, lambda stub: stub.CancelQuery, request)
+        if answers:
+            found: pb.QueryInfo = answers[0]
+            return found
+        if silent:
+            message = f"the query was not found, but it may run on a node that did not answer: {first_few(silent)}"
+            raise Unavailable("sql.not_everywhere", message, hint="try again; a query also ends by its time-out")
+        message = f"no query {request.id[:40]!r} that you may cancel is under way"
+        raise NotFound("sql.no_such_query", message, hint="`dwctl sql running` lists them")
+
+    async def GetSqlUsage(self, request: pb.GetSqlUsageRequest, context: Context) -> pb.SqlUsage:
+        own = self._only_own(peer_of(context), SEE_ALL)
+        charges = [
+            pb.SqlCharge(day=day, user=user, queries=charge.queries, scanned_bytes=charge.scanned_bytes)
+            for (day, user), charge in (await self._queries.usage.report(request.days or 1)).items()
+            if own in {"", user}
+        ]
+        charges.sort(key=lambda one: (one.day, -one.scanned_bytes, one.user))
+        return pb.SqlUsage(charges=charges, daily_bytes=DAILY_BYTES.of(self._context.meta.view.topology()))
+
+    def _only_own(self, peer: Peer, roles: Collection[Role]) -> str:
+        """Returns the caller's account, unless they may deal with everybody's queries. A node asks for its caller."""
+        if peer.kind is PeerKind.NODE:
+            return ""
+        confined = scope_of(self._context.meta.view, peer.name, peer.key)
+        return "" if self._context.role_of(peer) in roles and not confined else str(peer)
+
+    async def _ask_others(
+        self, peer: Peer, method: Callable[[sql_pb2_grpc.SqlStub], Any], request: object
+    ) -> tuple[list[Any], list[str]]:
+        """Returns the answers of the other nodes, and the names of those that gave none. Nodes pass nothing on."""
+        context = self._context
+        answers: list[Any] = []
+        silent: list[str] = []
+
+        async def ask(node: NodeId, name: str) -> None:
+            try:
+                stub = sql_pb2_grpc.SqlStub(context.channels.to(node))
+                answers.append(await call(method(stub), request, seconds=PEER_SECONDS, mutation=False))
+            except (NotFound, VersionRefused):  # it has no such query, or runs a release that has no SQL
+                return
+            except DwError:
+                silent.append(name)
+
+        if peer.kind is not PeerKind.NODE:
+            nodes = context.meta.view.topology().nodes
+            await asyncio.gather(*(ask(row.node, row.name) for row in nodes if row.node != context.node))
+        return answers, sorted(silent)
+
+    def _info(self, entry: Entry) -> pb.QueryInfo:
+        return pb.QueryInfo(node=node_name(self._context.meta.view.topology(), self._context.node), **asdict(entry))

@@ -1,0 +1,68 @@
+"""Makes a statement of a message, and messages of the parts of its answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import assert_never
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.limits import CHUNK_BYTES
+from dwd.features.sql.core.answers import Batch, Column, Head, Part, Progress, Summary
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Encoding, Mode, Statement, Value
+from dwd.features.sql.core.typed_values import LIST, typed_value
+from dwd.pb.admin.v1 import sql_pb2 as pb
+
+VALUES_MAX = 10_000
+"""Parameters and the items of their lists are read in one turn of the event loop."""
+_ENCODINGS = (Encoding.JSON, Encoding.CSV, Encoding.ARROW)
+
+
+def statement_of(request: pb.RunQueryRequest) -> Statement:
+    """Raises InvalidArgument."""
+    mode, encoding = request.mode or Mode.RUN, request.encoding or Encoding.JSON
+    if mode not in tuple(Mode) or encoding not in _ENCODINGS or not request.timeout_seconds >= 0:
+        hint = f"the modes are {', '.join(Mode)}; the encodings are {', '.join(_ENCODINGS)}"
+        raise InvalidArgument("sql.invalid_request", "the mode, encoding or time-out is none that exists", hint=hint)
+    if (
+        len(request.parameters) > VALUES_MAX
+        or sum(1 + len(one.items) for one in request.parameters.values()) > VALUES_MAX
+    ):
+        message = f"the parameters hold more than {VALUES_MAX} values"
+        raise Failure.TOO_LONG.error(message, hint="store a long list as an object, and join it")
+    return Statement(
+        text=request.text,
+        parameters={name: _value(name, value) for name, value in request.parameters.items()},
+        mode=Mode(mode),
+        encoding=Encoding(encoding),
+        timeout_seconds=request.timeout_seconds or None,
+    )
+
+
+def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
+    """Yields one message, or several for a batch that is too large for one."""
+    match part:
+        case Head():
+            yield pb.RunQueryReply(head=pb.QueryHead(columns=_named(part.columns), parameters=_named(part.parameters)))
+        case Batch():
+            for start in range(0, len(part.data), CHUNK_BYTES):
+                yield pb.RunQueryReply(rows=pb.QueryRows(data=part.data[start : start + CHUNK_BYTES]))
+        case Progress():
+            yield pb.RunQueryReply(progress=pb.QueryProgress(fraction=part.fraction, scanned_bytes=part.scanned_bytes))
+        case Summary():
+            summary = pb.QuerySummary(
+                id=query, rows=part.rows, scanned_bytes=part.scanned_bytes, seconds=part.seconds, plan=part.plan
+            )
+            yield pb.RunQueryReply(summary=summary)
+        case _:
+            assert_never(part)
+
+
+def _value(name: str, value: pb.SqlValue) -> Value:
+    if value.type == LIST:
+        return tuple(typed_value(name, item.type or "text", item.value) for item in value.items)
+    return typed_value(name, value.type or "text", value.value)
+
+
+def _named(columns: Iterable[Column]) -> list[pb.SqlColumn]:
+    return [pb.SqlColumn(name=column.name, type=column.type) for column in columns]

@@ -1,0 +1,84 @@
+"""The SqlViews service: creates, lists, shows and drops the views of files."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+import grpc
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.sql_text import identifier
+from dwd.features.sql.api.callers import operator_asker
+from dwd.features.sql.core.answers import Column, Head
+from dwd.features.sql.core.catalogue import View
+from dwd.features.sql.core.statements import Mode, Statement
+from dwd.features.sql.core.tables import TABLES
+from dwd.features.sql.core.view_options import option_text
+from dwd.features.sql.files.views import KeptView, Views, new_view
+from dwd.features.sql.ports import Queries, Requester
+from dwd.net.rpc.guard import peer_of
+from dwd.pb.admin.v1 import sql_views_pb2 as pb
+from dwd.pb.admin.v1 import sql_views_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
+    """Each node has one."""
+
+    def __init__(self, context: AdminContext, queries: Queries) -> None:
+        self._context, self._queries = context, queries
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serves this from `server`, which has not started yet."""
+        sql_views_pb2_grpc.add_SqlViewsServicer_to_server(self, server)
+
+    async def CreateView(self, request: pb.CreateViewRequest, context: Context) -> pb.SqlView:
+        asker, taken = operator_asker(self._context, peer_of(context)), {table.name for table in TABLES}
+        view = new_view(
+            request.name, request.pattern, request.format, request.comment, taken=taken, options=request.options
+        )
+        if self._views.tells_columns(view):
+            view = replace(view, columns=await self._columns(asker, view))
+        kept = await self._views.create(view, replacing=request.replace, by=asker.request.who)
+        return _info(kept, kept.view.columns)
+
+    async def ListViews(self, request: pb.ListViewsRequest, context: Context) -> pb.ListViewsReply:
+        return pb.ListViewsReply(views=[_info(kept, ()) for kept in await self._views.all()])
+
+    async def GetView(self, request: pb.GetViewRequest, context: Context) -> pb.SqlView:
+        asker, kept = operator_asker(self._context, peer_of(context)), await self._views.find(request.name)
+        return _info(kept, (await self._views.as_seen(asker, kept.view)).columns)
+
+    async def DropView(self, request: pb.DropViewRequest, context: Context) -> pb.DropViewReply:
+        await self._views.drop(request.name, by=str(peer_of(context)))
+        return pb.DropViewReply()
+
+    async def _columns(self, asker: Requester, view: View) -> tuple[Column, ...]:
+        values = (view.pattern, view.format, *(value for _, value in view.options))
+        parameters = {str(number): value for number, value in enumerate(values, 1)}
+        options = "".join(f", {identifier(name)} => ?" for name, _ in view.options)
+        text = f"FROM read(?, format => ?{options})"
+        statement = Statement(text=text, parameters=parameters, mode=Mode.DESCRIBE)
+        async with self._queries.run(asker, statement) as parts:
+            (head,) = [part async for part in parts if isinstance(part, Head)]
+        return head.columns
+
+    @cached_property
+    def _views(self) -> Views:
+        return Views(self._context.meta, self._context.regions.objects, self._context.clock)
+
+
+def _info(kept: KeptView, columns: tuple[Column, ...]) -> pb.SqlView:
+    return pb.SqlView(
+        name=kept.view.name,
+        pattern=kept.view.pattern,
+        format=kept.view.format,
+        options={name: option_text(value) for name, value in kept.view.options},
+        comment=kept.view.comment,
+        columns=[pb.SqlView.Column(name=one.name, type=one.type) for one in columns],
+        created_by=kept.created_by,
+        created_unix_ms=kept.created_unix_ms,
+    )

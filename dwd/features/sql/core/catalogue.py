@@ -1,0 +1,63 @@
+"""What a query may name: system tables, views and files."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.features.sql.core.answers import Column
+
+Option = bool | int | str | tuple[str, ...] | tuple[tuple[str, str], ...]
+"""The value of an option of `read(...)`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """A system table, such as `objects`."""
+
+    name: str
+    columns: tuple[Column, ...]
+    comment: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class View:
+    """A name for files. It grants nothing: its files are read with the rights of whoever asks."""
+
+    name: str
+    pattern: str
+    """Such as "bucket/prefix/*.parquet"."""
+    format: str
+    """"parquet", "csv" or "json"."""
+    options: tuple[tuple[str, Option], ...] = ()
+    columns: tuple[Column, ...] = ()
+    """The columns that its files had when it was made. Clients that browse the catalogue show them."""
+    comment: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Catalogue:
+    """The tables and views that one caller may see."""
+
+    tables: tuple[Table, ...] = ()
+    views: tuple[View, ...] = ()
+    user: str = ""
+    """What `current_user` answers."""
+    unreadable: tuple[str, ...] = ()
+    """The names for which `has_table_privilege` is false. Rights are enforced where the rows are read."""
+
+    @property
+    def sources(self) -> tuple[Table | View, ...]:
+        """The tables come last, so they win where a view has the same name."""
+        return (*self.views, *self.tables)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class File:
+    """One version of an object that a query may read. It stays the same until the query ends."""
+
+    path: str
+    """"BUCKET/KEY"."""
+    size: int
+    modified_unix_ms: int
+    table: str = field(default="", compare=False)
+    """Describes the Delta Lake, Iceberg or Hudi table in which a wildcard found the file."""

@@ -1,0 +1,27 @@
+"""What the injection watch found in a statement."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Technique(StrEnum):
+    """The kinds of injection. Source: OWASP Web Security Testing Guide, "Testing for SQL Injection"."""
+
+    TAUTOLOGY = "tautology"
+    STACKED = "stacked"
+    COMMENT = "comment"
+    UNION = "union"
+    TIME = "time"
+    ERROR = "error"
+    ENCODING = "encoding"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InjectionFinding:
+    """Names a technique and where it was seen. It holds no value, because a parameter may be a secret."""
+
+    technique: Technique
+    parameter: str = ""
+    """The name of the parameter, or empty for the text."""

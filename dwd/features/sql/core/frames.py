@@ -1,0 +1,127 @@
+"""The protocol between the daemon and its query workers.
+
+A worker gets its task and returns its result on its main socket (`line`). On each of several data sockets (`lanes`) it
+sends one request for its sources and waits for the reply. Both kinds carry frames:
+
+    | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
+
+Invariants: a worker sends JSON, UTF-8, numbers, or rows that the daemon passes on unread. Each kind has a size limit.
+Only the task is a pickle, and it goes from the daemon to the worker.
+"""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from enum import IntEnum, StrEnum
+
+from dwd.base.errors import FieldValue
+from dwd.base.units import KIB, MIB
+from dwd.features.sql.core.catalogue import Catalogue, File
+from dwd.features.sql.core.findings import InjectionFinding
+from dwd.features.sql.core.statements import Limits, Statement
+
+HEADER = struct.Struct("!BII")
+RANGE = struct.Struct("!QI")
+"""The offset and the length of a read. The path follows."""
+COMMAND = struct.Struct("!?Q")
+"""From the daemon to the template: whether to fork a worker or to end it, and its number."""
+
+LANES = 8
+RANGE_BYTES_MAX = 4 * MIB
+BATCH_BYTES_MAX = 128 * MIB
+"""Only a single large row comes near it."""
+FRACTION_WHOLE = 1_000_000
+
+
+class Kind(IntEnum):
+    """The kinds of frames."""
+
+    READY = 1
+    ORDER = 2
+    FINDINGS = 3
+    HEAD = 4
+    BATCH = 5
+    """Its number counts its rows."""
+    FRACTION = 6
+    """Its number says how far the query has come, out of FRACTION_WHOLE."""
+    DONE = 7
+    """Its payload is the plan, if one was asked for."""
+    FAILED = 8
+    FIND = 9
+    READ = 10
+    SCAN = 11
+    """Opens a scan. The number of the reply names it."""
+    NEXT = 12
+    """Asks for the next page of the scan with its number."""
+    REPLY = 13
+    EXHAUSTED = 14
+
+
+LINE_BYTES_MAX = {
+    Kind.READY: KIB,
+    Kind.FINDINGS: 512 * KIB,
+    Kind.HEAD: 512 * KIB,
+    Kind.BATCH: BATCH_BYTES_MAX,
+    Kind.FRACTION: 0,
+    Kind.DONE: MIB,
+    Kind.FAILED: 32 * KIB,
+}
+LANE_BYTES_MAX = {Kind.FIND: 16 * KIB, Kind.READ: 16 * KIB, Kind.SCAN: 512 * KIB, Kind.NEXT: 0}
+
+
+class Protection(StrEnum):
+    """The parts of the sandbox that depend on the kernel and on the daemon's privileges."""
+
+    OWN_USER = "own-user"
+    EMPTY_ROOT = "empty-root"
+    NO_NETWORK = "no-network"
+    LANDLOCK = "landlock"
+    NO_NEW_PRIVILEGES = "no-new-privileges"
+    NO_FORKS = "no-forks"
+    LOW_PRIORITY = "low-priority"
+    FIRST_TO_KILL = "first-to-kill"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ready:
+    """A worker says this before it has seen anything of a caller, so the daemon may believe it."""
+
+    process: int
+    protections: frozenset[Protection]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerTask:
+    """The single query that a worker runs."""
+
+    statement: Statement
+    catalogue: Catalogue
+    limits: Limits
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Findings:
+    """What the injection watch found. The daemon serves no lane until it has judged them."""
+
+    findings: tuple[InjectionFinding, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Found:
+    """The reply to FIND."""
+
+    files: tuple[File, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Failed:
+    """A DwError on its way to the daemon."""
+
+    kind: str
+    code: str
+    message: str
+    hint: str
+    fields: dict[str, FieldValue]
+    origin: str = ""
+    """Where a bug showed itself. It is for the daemon's log, and never for the caller."""

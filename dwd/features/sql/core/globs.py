@@ -1,0 +1,113 @@
+"""Patterns of files, such as "logs/2026/**/*.parquet".
+
+`*` stands for any characters but a slash, `?` for one of them, and `[a-c]` or `[!a-c]` for one of a set. `**` between
+slashes stands for any number of folders. `[*]` is a star itself.
+
+Wildcards skip the files and folders that Spark and Hive hide. A part of the pattern that is written like a hidden name,
+such as `_temporary` or `_*`, matches them.
+
+Invariant: matching takes time in proportion to the key, whatever the pattern is.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.validation.patterns import Pattern
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import SCHEMES
+from dwd.objects.core.names import BUCKET_NAME, KEY
+
+_TOKEN = re.compile(r"(?P<folders>(?<![^/])\*\*(?:/|\Z))|(?P<any>\*+)|(?P<one>\?)|\[(?P<set>!?+.[^]]*)]|.", re.DOTALL)
+_RANGE = re.compile(r"(.)(?:-(.))?", re.DOTALL)
+_HIDDEN = re.compile(r"(?<![^/])(?:\.[^/]*+|_[^/=]*+|[^/]*(?:\._COPYING_|_\$folder\$))(?![^/])")
+"""Finds the hidden names in a path. A folder such as `_day=1` is a partition."""
+_BRACKET = re.compile(r"(\[[*?\[]])|\[")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Glob:
+    """The keys of one bucket that a pattern stands for."""
+
+    bucket: str
+    prefix: str
+    """All that comes before the first wildcard."""
+    rest: Pattern | None = None
+    """What follows the prefix in a key that matches. Without it, the prefix is the one key."""
+    deep: bool = False
+    """A slash may follow the prefix."""
+    named: Pattern | None = None
+    """The hidden names that the pattern asks for."""
+
+    def matches(self, key: str) -> bool:
+        """Returns whether a key that begins with the prefix is one of the files. The marker of a folder is none."""
+        return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
+
+    def hides(self, key: str) -> bool:
+        """Returns whether a matching key has a hidden name that only a wildcard stands for."""
+        names = _HIDDEN.findall(key, self.prefix.rfind("/") + 1)
+        return any(self.named is None or not self.named.matches(name) for name in names)
+
+
+def with_literal_brackets(pattern: str) -> str:
+    """Returns the pattern that takes the brackets of this one for characters of the key, as in `report[1].csv`."""
+    return _BRACKET.sub(lambda found: found[1] or "[[]", pattern)
+
+
+def parse_glob(pattern: str) -> Glob:
+    """Raises InvalidArgument sql.invalid_read."""
+    scheme = next((one for one in SCHEMES if pattern.startswith(one)), "")
+    bucket, _, keys = pattern.removeprefix(scheme).partition("/")
+    try:
+        BUCKET_NAME.check(bucket)
+    except InvalidArgument:
+        raise _invalid(pattern, "it must begin with the name of a bucket, without wildcards") from None
+    if not keys:
+        raise _invalid(pattern, "it names a bucket, but no key")
+    try:
+        KEY.check(keys)
+    except InvalidArgument:
+        raise _invalid(pattern, "a key is up to 1,024 bytes of UTF-8 without a zero byte") from None
+    tokens = list(_TOKEN.finditer(keys))
+    plain = next((at for at, token in enumerate(tokens) if _character(token) is None), len(tokens))
+    prefix, wild = "".join(_character(token) or "" for token in tokens[:plain]), tokens[plain:]
+    if not wild:
+        return Glob(bucket=bucket, prefix=prefix)
+    folder_end = keys.rfind("/", 0, wild[0].start()) + 1
+    try:
+        rest = Pattern("(?s)" + "".join(map(_expression, wild)))
+        hidden = ["".join(map(_expression, _TOKEN.finditer(name))) for name in _HIDDEN.findall(keys, folder_end)]
+        named = Pattern("(?s)" + "|".join(hidden)) if hidden else None
+    except InvalidArgument:
+        raise _invalid(pattern, "it has too many wildcards, or a range that runs backwards") from None
+    deep = any(token["folders"] or "/" in token[0] for token in wild)
+    return Glob(bucket=bucket, prefix=prefix, rest=rest, deep=deep, named=named)
+
+
+def _character(token: re.Match[str]) -> str | None:
+    """Returns the one character that a token stands for, or None for a wildcard."""
+    if token.lastgroup is None:
+        return token[0]
+    return token["set"] if token["set"] and len(token["set"]) == 1 else None
+
+
+def _expression(token: re.Match[str]) -> str:
+    if (character := _character(token)) is not None:
+        return _escaped(character)
+    if token["folders"]:
+        return "(?:.*/)?" if token[0].endswith("/") else ".*"
+    if not token["set"]:
+        return "[^/]*" if token["any"] else "[^/]"
+    ranges = _RANGE.findall(token["set"].removeprefix("!"))
+    members = "".join(_escaped(first) + (last and f"-{_escaped(last)}") for first, last in ranges)
+    return f"[^/{members}]" if token["set"].startswith("!") else f"[{members}]"
+
+
+def _escaped(character: str) -> str:
+    return f"\\{character}" if character.isascii() and not character.isalnum() else character
+
+
+def _invalid(pattern: str, why: str) -> DwError:
+    return Failure.INVALID_READ.error(f"{pattern[:100]!r} is not a pattern of files: {why}")

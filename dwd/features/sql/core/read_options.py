@@ -1,0 +1,102 @@
+"""The options of `read(...)`. They are named as in DuckDB's readers, and none writes or reaches beyond the files."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.features.sql.core.decoding import codec_named
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import Format
+from dwd.features.sql.core.statements import Value
+
+Options = Mapping[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class _Kind:
+    """What an option takes. `convert` returns the value for DuckDB, or None for one that does not fit."""
+
+    allowed: str
+    convert: Callable[[Value], object]
+
+
+def _texts(value: Value) -> list[Value] | None:
+    fits = isinstance(value, tuple) and bool(value) and all(isinstance(one, str) for one in value)
+    return list(value) if fits and isinstance(value, tuple) else None
+
+
+def _types(value: Value) -> dict[Value, Value] | None:
+    pairs = [_texts(one) or [] for one in value] if isinstance(value, tuple) else []
+    return {pair[0]: pair[1] for pair in pairs} if {len(pair) for pair in pairs} == {2} else None
+
+
+def _one_of(*choices: str) -> Callable[[Value], str | None]:
+    return lambda value: value.lower() if isinstance(value, str) and value.lower() in choices else None
+
+
+def _short_text(bytes_max: int) -> Callable[[Value], str | None]:
+    def convert(value: Value) -> str | None:
+        if not isinstance(value, str) or {"\r", "\n"} & set(value):
+            return None
+        text = value.replace("\\t", "\t")
+        return text if len(text.encode()) <= bytes_max else None
+
+    return convert
+
+
+_FLAG = _Kind("true or false", lambda value: value if isinstance(value, bool) else None)
+_NUMBER = _Kind("a whole number", lambda value: value if type(value) is int else None)
+_TEXT = _Kind("a text", lambda value: value if isinstance(value, str) else None)
+_TEXTS = _Kind("a list of texts", lambda value: [value] if isinstance(value, str) else _texts(value))
+_TYPES = _Kind("names with their types, such as {'day': 'DATE'}", _types)
+_COUNT = _Kind("a whole number from 0 on", lambda value: value if type(value) is int and value >= 0 else None)
+_ROWS = _Kind(
+    "a number of rows, or -1 for all",
+    lambda value: value if type(value) is int and (value > 0 or value == -1) else None,
+)
+_CHARACTER = _Kind("one ASCII character, or '' for none", _short_text(1))
+_DELIMITER = _Kind("up to four bytes, such as ';'", _short_text(4))
+_ENCODING = _Kind("an encoding such as 'utf-8', 'utf-16' or 'windows-1252'", lambda value: codec_named(str(value)))
+_COMPRESSION = _Kind(
+    "'auto', 'none', 'gzip' or 'zstd'",
+    _one_of("auto", "auto_detect", "infer", "none", "uncompressed", "", "gzip", "zstd"),
+)
+
+_OF_ALL = {"filename": _FLAG, "hive_partitioning": _FLAG, "hive_types": _TYPES, "union_by_name": _FLAG}
+_OF_TEXT = _OF_ALL | {
+    "columns": _TYPES,
+    "compression": _COMPRESSION,
+    "dateformat": _TEXT,
+    "encoding": _ENCODING,
+    "ignore_errors": _FLAG,
+    "sample_size": _ROWS,
+    "timestampformat": _TEXT,
+}
+OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
+    Format.PARQUET: _OF_ALL | {"binary_as_string": _FLAG, "file_row_number": _FLAG, "ignore_table_log": _FLAG},
+    Format.JSON: _OF_TEXT | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
+    Format.CSV: _OF_TEXT
+    | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
+    | {"delim": _DELIMITER, "sep": _DELIMITER, "decimal_separator": _Kind("'.' or ','", _one_of(".", ","))}
+    | dict.fromkeys(("all_varchar", "header", "normalize_names", "null_padding", "strict_mode"), _FLAG)
+    | dict.fromkeys(("keep_empty_rows", "keep_repeated_headers", "keep_totals"), _FLAG)
+    | {"max_line_size": _NUMBER, "names": _TEXTS, "nullstr": _TEXTS, "skip": _COUNT, "types": _TYPES},
+}
+
+
+def checked_options(form: Format, options: Mapping[str, Value], position: int) -> dict[str, object]:
+    """Returns the options as DuckDB takes them, without `format`. Raises sql.invalid_read."""
+    known, checked = OPTIONS[form], {}
+    for name, value in options.items():
+        if name == "format":
+            continue
+        if name not in known:
+            hint = f"the options of {form} are {', '.join(sorted([*known, 'format']))}"
+            raise Failure.INVALID_READ.error(f"read() has no option {name[:64]!r}", hint=hint, position=position)
+        checked[name] = known[name].convert(value)
+        if checked[name] is None:
+            hint = f"give it {known[name].allowed}"
+            raise Failure.INVALID_READ.error(f"the option {name} cannot have this value", hint=hint, position=position)
+    return checked

@@ -1,0 +1,102 @@
+"""What a worker asks of a system table. It travels as JSON.
+
+Invariant: a scan only narrows. It may give more rows than its filter admits, for DuckDB applies the whole condition
+again. Nothing in it grants a right.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import TypeAlias
+
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.features.sql.core.catalogue import Table
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.ranges import ALL, Range, Ranges, time_of, united
+from dwd.features.sql.core.tables import NARROWING
+
+CASES_MAX = 16
+RANGES_MAX = 512
+"""A filter has at most this many ranges, in all its cases and columns together."""
+NAMED_MAX = 256
+BUCKET_CHARACTERS_MAX = 63
+VALUE_BYTES_MAX = KEY_BYTES_MAX + 1
+
+Case: TypeAlias = Mapping[str, Ranges]
+"""Admits the rows in which each of these columns lies in its ranges."""
+Filter: TypeAlias = tuple[Case, ...]
+"""Admits the rows that any of its cases admits."""
+EVERY_ROW: Filter = ({},)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scan:
+    table: str
+    columns: tuple[str, ...]
+    filter: Filter = EVERY_ROW
+    named: tuple[str, ...] = ()
+    """The buckets that the statement names. S3 does not tell a user which buckets of others they may list."""
+    distinct: bool = False
+    """It does not matter to the query how often a row comes."""
+
+    def ranges(self, column: str) -> Ranges:
+        return ranges_of(self.filter, column)
+
+    def only(self, column: str) -> str:
+        """Returns the one text that the filter admits in a column, or an empty one."""
+        found = self.ranges(column)
+        return found[0].prefix if len(found) == 1 and found[0].is_point else ""
+
+    def period(self) -> tuple[int, int]:
+        """Returns the first Unix millisecond that the filter admits in `time`, and the first one after the last."""
+        found = self.ranges("time")
+        return (time_of(found[0].first), time_of(found[-1].end)) if found else (0, 0)
+
+
+def ranges_of(cases: Iterable[Case], column: str) -> Ranges:
+    return united(one for case in cases for one in case.get(column, ALL))
+
+
+def count_ranges(cases: Filter) -> int:
+    return sum(len(ranges) for case in cases for ranges in case.values())
+
+
+def may_be_bucket(name: str) -> bool:
+    return name.isascii() and 0 < len(name) <= BUCKET_CHARACTERS_MAX
+
+
+def encode_scan(scan: Scan) -> bytes:
+    cases = [
+        {column: [[first.hex(), end.hex()] for first, end in ranges] for column, ranges in case.items()}
+        for case in scan.filter
+    ]
+    return json.dumps([scan.table, scan.columns, cases, scan.named, scan.distinct]).encode()
+
+
+def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
+    """Takes any bytes. Raises a DwError unless they ask for columns of one of these tables, within the bounds."""
+    try:
+        name, columns, cases, named, distinct = json.loads(request)
+        known = {column.name for column in {table.name: table for table in tables}[name].columns}
+        if (
+            0 < len(columns) == len(known.intersection(columns))
+            and len(cases) <= CASES_MAX
+            and count_ranges(cases) <= RANGES_MAX
+            and all(column in NARROWING[name] for case in cases for column in case)
+            and len(named) <= NAMED_MAX
+            and all(map(may_be_bucket, named))
+        ):
+            made = tuple({column: united(map(_range, ranges)) for column, ranges in case.items()} for case in cases)
+            return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named), distinct=bool(distinct))
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        pass
+    raise Failure.INTERNAL.error("the worker asked for a scan that makes no sense")
+
+
+def _range(written: list[str]) -> Range:
+    found = Range(*map(bytes.fromhex, written))
+    if max(map(len, found)) > VALUE_BYTES_MAX:
+        raise ValueError(found)
+    return found

@@ -1,0 +1,74 @@
+"""Reads the value of a parameter from a type's name and a text. gRPC and REST both write parameters so."""
+
+from __future__ import annotations
+
+import base64
+import datetime as dt
+import math
+from collections.abc import Callable, Mapping
+from decimal import Decimal
+
+from dwd.base.choices import spelled_as
+from dwd.base.errors import InvalidArgument
+from dwd.base.quantities import in_unit
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Value
+
+LIST = "list"
+NUMBER_CHARACTERS_MAX = 80
+_TRUTH = {"true": True, "false": False}
+
+
+def _short(text: str) -> str:
+    if len(text) > NUMBER_CHARACTERS_MAX:
+        raise ValueError
+    return text
+
+
+def float_of(text: str) -> float:
+    """Raises ValueError also for a number that is too large, of which `float` would make an infinity."""
+    number = float(text)
+    if math.isinf(number) and "inf" not in text.lower():
+        raise ValueError
+    return number
+
+
+def _decimal(text: str) -> Decimal:
+    number = Decimal(_short(text))
+    if not number.is_finite() or abs(number.adjusted()) > NUMBER_CHARACTERS_MAX:
+        raise ValueError
+    return number
+
+
+def _interval(text: str) -> dt.timedelta:
+    return dt.timedelta(seconds=float(in_unit(_short(text), "seconds")))
+
+
+_TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
+    "text": (str, "anything"),
+    "int": (lambda text: int(_short(text)), "42"),
+    "float": (lambda text: float_of(_short(text)), "2.5e3"),
+    "decimal": (_decimal, "19.99"),
+    "bool": (lambda text: _TRUTH[spelled_as(text, _TRUTH)], "true or false"),
+    "date": (dt.date.fromisoformat, "2026-03-01"),
+    "time": (dt.time.fromisoformat, "22:15:00"),
+    "timestamp": (dt.datetime.fromisoformat, "2026-03-01T22:15:00Z"),
+    "interval": (_interval, "7d, or 1.5 for seconds"),
+    "blob": (lambda text: base64.b64decode(text, validate=True), "aGVsbG8=, which is base64"),
+    "null": (lambda _: None, "nothing"),
+}
+"""How each type is read, and an example."""
+TYPES = tuple(_TYPES)
+
+
+def typed_value(name: str, kind: str, text: str) -> Value:
+    """Raises InvalidArgument sql.invalid_parameter. The error names the parameter, and never shows its value."""
+    if kind not in _TYPES:
+        message = f"the parameter {name[:64]!r} has a type that does not exist"
+        raise Failure.INVALID_PARAMETER.error(message, hint=f"the types are {', '.join(TYPES)}")
+    read, example = _TYPES[kind]
+    try:
+        return read(text)
+    except (ValueError, KeyError, ArithmeticError, InvalidArgument):
+        message = f"the value of the parameter {name[:64]!r} is no {kind}"
+        raise Failure.INVALID_PARAMETER.error(message, hint=f"write it like {example}") from None

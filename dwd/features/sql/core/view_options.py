@@ -1,0 +1,75 @@
+"""The options that a view keeps. People type them as text, such as `;`, `false` or `{'day': 'DATE'}`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import cast
+
+import yaml
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.features.sql.core.catalogue import Option
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import Format
+from dwd.features.sql.core.read_options import checked_options
+
+CHARACTERS_MAX = 16 * KIB
+_BRACKETS_MAX = 100
+"""YAML's parser slows down with the depth of brackets."""
+
+
+def parse_options(form: Format, typed: Mapping[str, str]) -> tuple[tuple[str, Option], ...]:
+    """Returns each text as the kind of value that its option takes. Raises sql.invalid_read."""
+    if sum(len(name) + len(text) for name, text in typed.items()) > CHARACTERS_MAX:
+        raise Failure.INVALID_READ.error(f"the options of a view have at most {CHARACTERS_MAX:,} characters")
+    texts = {name.lower(): text for name, text in typed.items()}
+    if len(texts) < len(typed):
+        raise Failure.INVALID_READ.error("an option is given twice")
+    if "format" in texts:
+        raise Failure.INVALID_READ.error("a view's format is not one of its options", hint="pass --format")
+    return tuple((name, _value(form, name, texts[name])) for name in sorted(texts))
+
+
+def option_text(value: Option) -> str:
+    """Returns the value as it is written in `read(...)`. `parse_options` reads it back."""
+    if isinstance(value, str):
+        return "'" + value.replace("'", "''") + "'"
+    if isinstance(value, int):
+        return str(value).lower()
+    items = ", ".join(option_text(one) if isinstance(one, str) else ": ".join(map(option_text, one)) for one in value)
+    return f"[{items}]" if all(isinstance(one, str) for one in value) else f"{{{items}}}"
+
+
+def _value(form: Format, name: str, text: str) -> Option:
+    for value in _readings(text):
+        with suppress(InvalidArgument):
+            checked_options(form, {name: value}, 0)
+            return value
+    if len(text) > 1 and text[0] in "[{":
+        hint = "write a list as ['a', 'b'], and types as {'day': 'DATE'}; put a text in single quotes"
+        raise Failure.INVALID_READ.error(f"the option {name[:64]!r} cannot have this value", hint=hint)
+    checked_options(form, {name: text}, 0)
+    return text
+
+
+def _readings(text: str) -> Iterator[Option]:
+    """Yields what the text may stand for, other than itself. Lists and structs of SQL are also those of YAML."""
+    if text.lower() in ("true", "false"):
+        yield text.lower() == "true"
+    if re.fullmatch(r"-?[0-9]{1,18}", text):
+        yield int(text)
+    if re.fullmatch(r"'(?:[^']|'')*'", text):
+        yield text[1:-1].replace("''", "'")
+    if text.startswith(("[", "{")) and text.count("[") + text.count("{") <= _BRACKETS_MAX:
+        try:
+            node = cast("yaml.Node", yaml.compose(text, yaml.SafeLoader))  # only an empty text gives None
+        except (yaml.YAMLError, ValueError, OverflowError):
+            return
+        pairs = isinstance(node, yaml.MappingNode)
+        items = [part for pair in node.value for part in pair] if pairs else node.value
+        if all(isinstance(one, yaml.ScalarNode) for one in items) and len(set(items)) == len(items):  # no aliases
+            texts = tuple(str(one.value) for one in items)
+            yield tuple(zip(texts[::2], texts[1::2], strict=True)) if pairs else texts

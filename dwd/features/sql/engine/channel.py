@@ -1,0 +1,126 @@
+"""The daemon's end of a line or a lane. It believes nothing that comes over it."""
+
+from __future__ import annotations
+
+import asyncio
+import select
+import socket
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import NamedTuple, TypeVar
+
+from dwd.base.errors import Corrupt, DwError
+from dwd.base.json_form import from_json
+from dwd.base.units import MIB
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.frames import HEADER, RANGE_BYTES_MAX, Kind
+
+PIECE_BYTES = MIB
+JOINED_ON_THE_LOOP_BYTES_MAX = 4 * MIB
+
+V = TypeVar("V")
+
+
+class Frame(NamedTuple):
+    kind: Kind
+    number: int
+    payload: bytes
+
+
+class HungUp(Exception):
+    """The worker has ended."""
+
+
+class Channel:
+    """Reads only when it is asked to, so a worker that is ahead waits in its socket."""
+
+    def __init__(self, end: socket.socket) -> None:
+        self._socket = end
+        end.setblocking(False)
+        end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, RANGE_BYTES_MAX)
+
+    @property
+    def hung_up(self) -> bool:
+        return has_hung_up(self._socket)
+
+    @property
+    def silent(self) -> bool:
+        """Nothing waits to be read, and the other end is open."""
+        return not _polled(self._socket, select.POLLIN)
+
+    async def readable(self) -> None:
+        """Waits until the channel is no longer silent. It takes nothing, so a cancelled wait loses nothing."""
+        loop, descriptor, stirred = asyncio.get_running_loop(), self._socket.fileno(), asyncio.Event()
+        loop.add_reader(descriptor, stirred.set)
+        try:
+            await stirred.wait()
+        finally:
+            loop.remove_reader(descriptor)
+
+    async def receive(self, sizes: Mapping[Kind, int]) -> Frame:
+        """Returns a frame of one of the kinds in `sizes`, and of at most its size. Raises HungUp."""
+        await asyncio.sleep(0)  # a worker that never pauses must not keep the event loop
+        kind, number, length = HEADER.unpack(await self._exactly(HEADER.size))
+        if length > sizes.get(kind, -1):
+            raise broke_protocol()
+        return Frame(Kind(kind), number, await self._exactly(length))
+
+    async def send(self, kind: Kind, payload: bytes = b"", number: int = 0) -> None:
+        """Sends a frame. A worker that has ended is noticed by whoever receives next."""
+        loop = asyncio.get_running_loop()
+        with suppress(ConnectionError):
+            await loop.sock_sendall(self._socket, HEADER.pack(kind, number, len(payload)))
+            if payload:
+                await loop.sock_sendall(self._socket, payload)
+
+    def close(self) -> None:
+        self._socket.close()
+
+    async def _exactly(self, length: int) -> bytes:
+        loop = asyncio.get_running_loop()
+        pieces, missing = [], length
+        while missing:
+            try:
+                piece = await loop.sock_recv(self._socket, min(missing, PIECE_BYTES))
+            except ConnectionError:
+                piece = b""
+            if not piece:
+                raise HungUp
+            missing -= len(piece)
+            pieces.append(piece)
+            if missing:
+                await asyncio.sleep(0)
+        if length > JOINED_ON_THE_LOOP_BYTES_MAX:
+            return await asyncio.to_thread(b"".join, pieces)  # it lets go of the GIL
+        return b"".join(pieces)
+
+
+def has_hung_up(end: socket.socket) -> bool:
+    """Tells whether the other end is closed, without reading what it has sent."""
+    return _polled(end, select.POLLHUP)
+
+
+def _polled(end: socket.socket, event: int) -> bool:
+    poll = select.poll()
+    poll.register(end, event)
+    return bool(poll.poll(0))
+
+
+def message(shape: type[V], payload: bytes) -> V:
+    """Reads a worker's JSON."""
+    try:
+        return from_json(shape, payload)
+    except Corrupt:
+        raise broke_protocol() from None
+
+
+def text(payload: bytes) -> str:
+    """Reads a worker's UTF-8."""
+    try:
+        return payload.decode()
+    except UnicodeDecodeError:
+        raise broke_protocol() from None
+
+
+def broke_protocol() -> DwError:
+    return Failure.WORKER_LOST.error("the process of the query broke the protocol, and was ended")

@@ -1,0 +1,184 @@
+"""One query, as the daemon sees it: it gives the order, holds the worker to its limits and passes the answer on.
+
+Invariants:
+* the first outcome counts, and the worker is killed at that moment, whether or not the caller is listening;
+* nothing is read for a worker, and nothing of its answer is passed on, before its findings have been judged;
+* at most one batch waits for the caller, and one more is in the daemon's hands.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import pickle  # nosec B403 - the daemon only writes a pickle, and never reads one
+import weakref
+from collections.abc import AsyncGenerator, Callable
+from typing import TypeAlias
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import KINDS, DwError
+from dwd.features.sql.core.answers import Batch, Head, Part, Progress, Summary
+from dwd.features.sql.core.errors import CODES, Failure, out_of_memory
+from dwd.features.sql.core.findings import InjectionFinding
+from dwd.features.sql.core.frames import (
+    FRACTION_WHOLE,
+    LINE_BYTES_MAX,
+    Failed,
+    Findings,
+    Kind,
+    Protection,
+    Ready,
+    WorkerTask,
+)
+from dwd.features.sql.engine.channel import Frame, HungUp, broke_protocol, message, text
+from dwd.features.sql.engine.source_server import SourceServer
+from dwd.features.sql.engine.template import Worker
+from dwd.runtime.processes import anonymous_bytes
+from dwd.runtime.tasks import Tasks
+
+LOOK_SECONDS = 0.025
+"""How often the clock and the worker's memory are looked at."""
+PROGRESS_SECONDS = 0.25
+_FIELDS = ("sqlstate", "position")
+_HIDE_FILES = frozenset({Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK})
+"""Each of these alone keeps a worker from the node's keys."""
+
+Judge: TypeAlias = Callable[[tuple[InjectionFinding, ...]], None]
+
+_log = structlog.get_logger("dwd.sql")
+
+
+class Execution:
+    """Talks to one worker until its query has ended. `kill` ends the worker's process."""
+
+    def __init__(
+        self, worker: Worker, order: WorkerTask, supply: SourceServer, clock: Clock, kill: Callable[[], None]
+    ) -> None:
+        self.limits = order.limits
+        self.ready: Ready | None = None
+        self.engaged = False
+        """Until this is set, the worker is untouched. It is then not killed, and may serve another query."""
+        self._worker = worker
+        self._order = order
+        self._source_server = supply
+        self._clock = clock
+        self._kill = kill
+        self._began = clock.monotonic()
+        self._idle_bytes = 0
+        self._fraction: float | None = None
+        self._parts: asyncio.Queue[Part | BaseException] = asyncio.Queue()
+        self._room = asyncio.Semaphore()
+        self._over = False
+        weak = weakref.proxy(self)  # a cycle would keep rows and ranges until the next full collection
+        self._tasks = Tasks("sql.query", lambda _, error: weak.end(error))
+
+    def start(self, judge: Judge) -> None:
+        _ = self._tasks.spawn(self._converse(judge), name="line")
+        _ = self._tasks.spawn(self._watch(), name="watch")
+
+    async def parts(self) -> AsyncGenerator[Part, None]:
+        while True:
+            part = await self._parts.get()
+            if isinstance(part, BaseException):
+                raise part
+            if isinstance(part, Batch):
+                self._room.release()
+            yield part
+            if isinstance(part, Summary):
+                return
+
+    def end(self, outcome: Summary | BaseException) -> None:
+        if not self._over:
+            self._over = True
+            if self.engaged:
+                self._kill()
+            self._parts.put_nowait(outcome)
+
+    async def close(self) -> None:
+        self.end(Failure.CANCELLED.error("the query was cancelled"))
+        try:
+            await self._tasks.close()
+        finally:
+            await self._tasks.close()  # the query may have been stopped during the first wait
+            while not self._parts.empty():
+                self._parts.get_nowait()
+            await self._source_server.close()
+
+    async def _converse(self, judge: Judge) -> None:
+        await self._worker.line.readable()
+        if self._over:
+            return
+        self.engaged = True
+        self.ready = message(Ready, (await self._next(Kind.READY)).payload)
+        if self._order.limits.sandbox_required and _HIDE_FILES.isdisjoint(self.ready.protections):
+            raise Failure.NO_SANDBOX.error("this node runs no queries, because it cannot keep them from its own files")
+        self._idle_bytes = anonymous_bytes(self.ready.process)
+        await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
+        judge(message(Findings, (await self._next(Kind.FINDINGS)).payload).findings)
+        for lane in self._worker.lanes:
+            _ = self._tasks.spawn(self._source_server.serve(lane), name="lane")
+        self._parts.put_nowait(message(Head, (await self._next(Kind.HEAD)).payload))
+        rows, rows_max = 0, self.limits.rows
+        while (frame := await self._next(Kind.BATCH, Kind.DONE)).kind is Kind.BATCH:
+            rows += frame.number
+            if rows > rows_max:
+                raise Failure.TOO_MANY_ROWS.error(f"the result has more than {rows_max:,} rows")
+            await self._room.acquire()
+            self._parts.put_nowait(Batch(rows=frame.number, data=frame.payload))
+        seconds = self._clock.monotonic() - self._began
+        self.end(
+            Summary(
+                rows=rows, scanned_bytes=self._source_server.scanned_bytes, seconds=seconds, plan=text(frame.payload)
+            )
+        )
+
+    async def _next(self, *kinds: Kind) -> Frame:
+        """Returns the next frame of the answer, which has to be of one of these kinds."""
+        sizes = {kind: LINE_BYTES_MAX[kind] for kind in (*kinds, Kind.FRACTION, Kind.FAILED)}
+        try:
+            while (frame := await self._worker.line.receive(sizes)).kind is Kind.FRACTION:
+                self._fraction = min(frame.number / FRACTION_WHOLE, 1.0)
+        except HungUp:
+            raise (self._lost() if self.ready else not_started()) from None
+        if frame.kind is Kind.FAILED:
+            raise _error(message(Failed, frame.payload))
+        return frame
+
+    def _lost(self) -> DwError:
+        if not self._over:
+            _log.warning("the process of a query ended before its answer did")
+        return Failure.WORKER_LOST.error("the process of the query ended unexpectedly")
+
+    async def _watch(self) -> None:
+        limits, told = self.limits, self._began
+        while not self._over:
+            now = self._clock.monotonic()
+            if now - self._began >= limits.seconds:
+                raise Failure.TIMEOUT.error(f"the query took longer than {limits.seconds:g} s")
+            if self.ready and anonymous_bytes(self.ready.process) - self._idle_bytes > limits.memory_bytes:
+                raise out_of_memory(limits.memory_bytes)
+            if now - told >= PROGRESS_SECONDS and self._parts.empty():
+                told = now
+                self._parts.put_nowait(
+                    Progress(fraction=self._fraction, scanned_bytes=self._source_server.scanned_bytes)
+                )
+            await asyncio.sleep(LOOK_SECONDS)
+
+
+def not_started() -> DwError:
+    return Failure.WORKER_LOST.error(
+        "this node cannot start a process for the query",
+        hint="try another node; this node's log says why, and a node that was upgraded needs a restart",
+    )
+
+
+def _error(failed: Failed) -> DwError:
+    kind = KINDS.get(failed.kind)
+    if kind is None or failed.code not in CODES:
+        return broke_protocol()
+    fields = {name: failed.fields[name] for name in _FIELDS if name in failed.fields}
+    error = kind(failed.code, failed.message, hint=failed.hint, **fields)
+    if failed.origin:
+        _log.error("a query met a bug", origin=failed.origin)
+    return error

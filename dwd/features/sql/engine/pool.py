@@ -1,0 +1,168 @@
+"""The `Engine` of a node. Every query gets a fresh process, and one is kept ready for the next (ADR 0124).
+
+Invariants: a node that runs no queries has no process for them, and no timer. A worker is used up only once it is
+ready, so queries that are given up at once cannot order workers faster than the template makes them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, aclosing, asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.units import GIB
+from dwd.features.sql.core.answers import Part
+from dwd.features.sql.core.errors import stopping
+from dwd.features.sql.core.frames import Protection, WorkerTask
+from dwd.features.sql.core.statements import Limits, Statement
+from dwd.features.sql.engine.execution import Execution, Judge, not_started
+from dwd.features.sql.engine.source_server import SourceServer
+from dwd.features.sql.engine.template import Template, Worker
+from dwd.features.sql.ports import Sources
+from dwd.runtime.tasks import Tasks
+
+IDLE_SECONDS = 300.0
+START_SECONDS = 30.0
+"""A template that has not made a worker in this time hangs, and is replaced."""
+KEPT_FREE_BYTES = 2 * GIB
+"""Spills leave this much of their disk free, because it also holds the node's metadata."""
+
+_log = structlog.get_logger("dwd.sql")
+
+
+class WorkerPool:
+    """Runs as many queries at once as it is given. Its caller limits their number.
+
+    `directory` is its own, for what queries spill. With `low_priority`, workers give way to every other process.
+    """
+
+    def __init__(
+        self, directory: Path, clock: Clock, *, low_priority: bool = True, idle_seconds: float = IDLE_SECONDS
+    ) -> None:
+        self.protections: frozenset[Protection] = frozenset()
+        """The protections that took hold in the last worker."""
+        self._directory = directory
+        self._clock = clock
+        self._low_priority = low_priority
+        self._idle_seconds = idle_seconds
+        self._template: Template | None = None
+        self._spares: deque[Worker] = deque()
+        self._runs: set[Execution] = set()
+        self._idle: asyncio.TimerHandle | None = None
+        self._retiring: set[asyncio.Task[None]] = set()
+        self._tasks = Tasks("sql.engine", lambda name, error: _log.error("a task failed", task=name, exc_info=error))
+        self._closed = False
+
+    @asynccontextmanager
+    async def run(
+        self, statement: Statement, sources: Sources, limits: Limits, *, judge: Judge
+    ) -> AsyncIterator[AsyncIterator[Part]]:
+        """See `dwd.features.sql.ports.Engine`."""
+        order = WorkerTask(
+            statement=replace(statement, parameters=dict(statement.parameters)),
+            catalogue=sources.catalogue,
+            limits=replace(
+                limits,
+                seconds=limits.seconds_for(statement),
+                temporary_bytes=min(limits.temporary_bytes, self._room_to_spill()),
+            ),
+        )
+        with ExitStack() as stack:
+            stack.callback(self._rest)
+            template, worker = self._take()
+            run = Execution(
+                worker, order, SourceServer(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
+            )
+            self._runs.add(run)
+            stack.callback(self._forget, run)
+            stack.callback(self._give_back, template, worker, run)
+            try:
+                run.start(judge)
+                async with aclosing(run.parts()) as parts:
+                    yield parts
+            finally:
+                await run.close()  # cancelled as a callback of the stack, it would leave its rows in a cycle
+
+    async def close(self) -> None:
+        """Ends all queries and all processes."""
+        self._closed = True
+        for run in self._runs:
+            run.end(stopping())
+        self._retire()
+        if self._retiring:
+            await asyncio.wait(self._retiring)
+        await self._tasks.close()
+
+    def _room_to_spill(self) -> int:
+        """Returns what the disk can spare if every query that runs still spills all that it may."""
+        promised = sum(run.limits.temporary_bytes for run in self._runs)
+        for directory in (self._directory, self._directory.parent):  # the first template makes the directory
+            with suppress(OSError):
+                return max(0, shutil.disk_usage(directory).free - KEPT_FREE_BYTES - promised)
+        return 0
+
+    def _take(self) -> tuple[Template, Worker]:
+        if self._closed:
+            raise stopping()
+        if self._idle is not None:
+            self._idle.cancel()
+        now = self._clock.monotonic()
+        hangs = any(spare.line.silent and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
+        if hangs:
+            _log.warning("the process that starts those of queries hangs, and is replaced")
+        if self._template is not None and (hangs or not self._template.alive):
+            self._retire()
+        try:
+            template = self._template = self._template or Template(self._directory, low_priority=self._low_priority)
+            while self._spares and self._spares[0].line.hung_up:
+                template.discard(self._spares.popleft())
+            worker = self._spares.popleft() if self._spares else template.fork(now)
+        except OSError as error:
+            _log.error("no process for a query can be started", reason=error.strerror)
+            raise not_started() from None
+        if not self._spares:
+            with suppress(OSError):  # the next query forks for itself, and reports it
+                self._spares.append(template.fork(now))
+        return template, worker
+
+    def _give_back(self, template: Template, worker: Worker, run: Execution) -> None:
+        if run.engaged or template is not self._template:
+            template.discard(worker)
+        else:
+            self._spares.appendleft(worker)
+
+    def _forget(self, run: Execution) -> None:
+        self._runs.remove(run)
+        if run.ready is not None and run.ready.protections != self.protections:
+            self.protections = run.ready.protections
+            missing = set(Protection) - self.protections
+            _log.info(
+                "queries run in a sandbox", has=" ".join(sorted(self.protections)), lacks=" ".join(sorted(missing))
+            )
+
+    def _rest(self) -> None:
+        if self._template is not None and not self._template.alive:
+            self._retire()
+        elif not self._runs and self._template is not None:
+            self._idle = asyncio.get_running_loop().call_later(self._idle_seconds, self._retire)
+
+    def _retire(self) -> None:
+        if self._idle is not None:
+            self._idle.cancel()
+        template, self._template = self._template, None
+        if template is None:
+            return
+        while self._spares:
+            template.discard(self._spares.pop())
+        template.hang_up()
+        closing = self._tasks.spawn(template.close(), name="retire")
+        self._retiring.add(closing)
+        closing.add_done_callback(self._retiring.discard)

@@ -1,0 +1,93 @@
+"""Serves a worker's requests for files and rows on its data sockets, and counts the bytes."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncGenerator, AsyncIterator
+
+from dwd.base.json_form import to_json
+from dwd.base.units import format_bytes
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.frames import LANE_BYTES_MAX, RANGE, RANGE_BYTES_MAX, Found, Kind
+from dwd.features.sql.engine.channel import Channel, Frame, HungUp, broke_protocol, text
+from dwd.features.sql.ports import Sources
+
+OPEN_SCANS_MAX = 64
+
+
+class SourceServer:
+    """Serves one worker. A socket carries one request at a time, so the number of sockets bounds its concurrency."""
+
+    def __init__(self, sources: Sources, scanned_bytes_max: int) -> None:
+        self.scanned_bytes = 0
+        self._sources = sources
+        self._scanned_bytes_max = scanned_bytes_max
+        self._scans: dict[int, AsyncIterator[bytes]] = {}
+        self._turning: set[int] = set()
+        self._numbers = itertools.count(1)
+
+    async def serve(self, lane: Channel) -> None:
+        """Returns when the worker has ended. Raises whatever the sources raise, which the worker never learns."""
+        while True:
+            try:
+                question = await lane.receive(LANE_BYTES_MAX)
+            except HungUp:
+                return
+            await self._answer(question, lane)
+
+    async def close(self) -> None:
+        """Ends the unfinished scans. Call it only when no socket is being served."""
+        while self._scans:
+            _, pages = self._scans.popitem()
+            if isinstance(pages, AsyncGenerator):
+                await pages.aclose()
+
+    async def _answer(self, question: Frame, lane: Channel) -> None:
+        if question.kind is Kind.READ:
+            await lane.send(Kind.REPLY, await self._read(question.payload))
+        elif question.kind is Kind.FIND:
+            found = Found(files=await self._sources.files.find(text(question.payload)))
+            await lane.send(Kind.REPLY, await asyncio.to_thread(to_json, found))
+        elif question.kind is Kind.SCAN:
+            await lane.send(Kind.REPLY, number=self._open(question.payload))
+        elif (page := await self._turn(question.number)) is None:
+            await lane.send(Kind.EXHAUSTED)
+        else:
+            await lane.send(Kind.REPLY, page)
+
+    async def _read(self, payload: bytes) -> bytes:
+        if len(payload) < RANGE.size:
+            raise broke_protocol()
+        offset, length = RANGE.unpack_from(payload)
+        if not 0 < length <= RANGE_BYTES_MAX:
+            raise broke_protocol()
+        return self._counted(await self._sources.files.read(text(payload[RANGE.size :]), offset, length))
+
+    def _open(self, request: bytes) -> int:
+        if len(self._scans) >= OPEN_SCANS_MAX:
+            raise Failure.TOO_COMPLEX.error(
+                f"the query reads system tables in more than {OPEN_SCANS_MAX} places at once",
+                hint="read each table once, in WITH name AS MATERIALIZED (...)",
+            )
+        number = next(self._numbers)
+        self._scans[number] = self._sources.tables.scan(request)
+        return number
+
+    async def _turn(self, number: int) -> bytes | None:
+        if number not in self._scans or number in self._turning:
+            raise broke_protocol()
+        self._turning.add(number)
+        page = await anext(self._scans[number], None)
+        self._turning.remove(number)
+        if page is None:
+            del self._scans[number]
+            return None
+        return self._counted(page)
+
+    def _counted(self, data: bytes) -> bytes:
+        self.scanned_bytes += len(data)
+        self._sources.charge(len(data))
+        if self.scanned_bytes > self._scanned_bytes_max:
+            raise Failure.TOO_MANY_BYTES.error(f"the query reads more than {format_bytes(self._scanned_bytes_max)}")
+        return data

@@ -1,0 +1,117 @@
+"""The daemon's handle on the template, the process that has imported everything and forks a worker for each query.
+
+Invariant: the template reaps a worker only when it is told to end it. Until then the worker's pid means that worker.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.version import VERSION
+from dwd.features.sql.core.frames import COMMAND, LANES
+from dwd.features.sql.engine.channel import Channel, has_hung_up
+from dwd.runtime.processes import ended, is_zombie
+
+EXIT_SECONDS = 5.0
+_INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
+"""What an interpreter may need in order to start. The template forgets even these."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Worker:
+    """A process that runs one query."""
+
+    number: int
+    line: Channel
+    lanes: tuple[Channel, ...]
+    ordered_at: float
+
+
+class Template:
+    """Commands the template.
+
+    No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready.
+    """
+
+    def __init__(self, directory: Path, *, low_priority: bool) -> None:
+        """Raises OSError if no process can be started."""
+        self._numbers = itertools.count(1)
+        self._directory = directory
+        with ExitStack() as failing:
+            self._control, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+            failing.callback(self._control.close)
+            with other:
+                self._process = _spawn(other, directory, low_priority=low_priority)
+            failing.pop_all()
+        self._control.setblocking(False)
+
+    @property
+    def alive(self) -> bool:
+        """Its socket can outlive it for a moment: in a thread that has yet to exit, or in a worker just forked."""
+        return not (has_hung_up(self._control) or is_zombie(self._process.pid))
+
+    def fork(self, now: float) -> Worker:
+        """Orders a worker. Its line says READY once it is there. Raises OSError."""
+        number = next(self._numbers)
+        with ExitStack() as theirs, ExitStack() as failing:
+            channels, descriptors = [], []
+            for _ in range(1 + LANES):
+                own, other = socket.socketpair()
+                failing.enter_context(own)
+                descriptors.append(theirs.enter_context(other).fileno())
+                channels.append(Channel(own))
+            socket.send_fds(self._control, [COMMAND.pack(True, number)], descriptors)
+            failing.pop_all()
+        return Worker(number=number, line=channels[0], lanes=tuple(channels[1:]), ordered_at=now)
+
+    def end(self, worker: Worker) -> None:
+        """Has the worker killed and its temporary files removed. It may be called again."""
+        try:
+            self._control.send(COMMAND.pack(False, worker.number))
+        except BlockingIOError:
+            self._process.kill()  # it takes no more commands, and its workers die with it
+        except OSError:
+            pass  # it has ended, and its workers with it
+
+    def discard(self, worker: Worker) -> None:
+        """Ends a worker and closes its sockets. Nobody may be waiting on them."""
+        self.end(worker)
+        for channel in (worker.line, *worker.lanes):
+            channel.close()
+
+    def hang_up(self) -> None:
+        """Makes the template end its workers, clean up and exit. The death of the daemon does the same."""
+        self._control.close()
+
+    async def close(self) -> None:
+        self.hang_up()
+        try:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(ended(self._process), EXIT_SECONDS)
+        finally:
+            self._process.kill()
+        if self._process.poll() != 0:  # it could not remove the spills, which hold what queries have read
+            await asyncio.to_thread(shutil.rmtree, self._directory / str(self._process.pid), ignore_errors=True)
+
+
+def _spawn(control: socket.socket, directory: Path, *, low_priority: bool) -> subprocess.Popen[bytes]:
+    arguments = [VERSION, str(control.fileno()), str(directory.absolute()), str(int(low_priority))]
+    inherited = {name: os.environ[name] for name in _INHERITED if name in os.environ}
+    return subprocess.Popen(  # noqa: S603 - this interpreter, and no argument comes from outside
+        [sys.executable, "-P", "-m", "dwd.features.sql.worker", *arguments],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        pass_fds=(control.fileno(),),
+        env={**inherited, "PYTHONPATH": os.pathsep.join(sys.path)},
+        # Ctrl-C is for the daemon. A session of its own would also get a share of the processors of its own.
+        process_group=0,
+    )

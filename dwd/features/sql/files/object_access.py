@@ -1,0 +1,138 @@
+"""Lists and opens objects for a query, under all the rules that hold for the same caller at the S3 door."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied
+from dwd.base.limits import KEY_BYTES_MAX
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.globs import Glob
+from dwd.features.sql.ports import Requester
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Request
+from dwd.objects.access.actions import Action
+from dwd.objects.access.token_scopes import Need
+from dwd.objects.ports import STEP_SECONDS, ObjectReader, Objects
+from dwd.objects.values import Caller, ListPage, ListRequest
+
+LIST_FILES, READ_FILE = "sql:ListFiles", "sql:ReadFile"
+_CLUSTER = Caller(user="", access_key="", admin=True)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObjectAccess:
+    """Serves all queries of a node. Its methods raise what the seam, `Requester.require` and the object API raise."""
+
+    objects: Objects
+    middleware: Middleware
+    clock: Clock
+    keep_rate: Callable[[str], Awaitable[None]]
+    """Counts a request against a user's rate at the S3 door. Raises Busy with the field `retry_after_seconds`."""
+
+    @asynccontextmanager
+    async def listing(self, asker: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
+        """Yields the pages of keys that may match. They are one request, whose record is made when the context ends."""
+        async with self.middleware.passing(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
+            asker.require(Need.LOOK, glob.bucket, glob.prefix)
+            yield self._pages(asker, glob)
+        asker.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, asker, glob))
+
+    async def _list_again(self, asker: Requester, glob: Glob) -> None:
+        await self.middleware.admit(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
+        caller = caller_of(asker, self.clock, listing_parameters(glob))
+        await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._deadline())
+
+    async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
+        """Returns the first key below each prefix that has one.
+
+        Hazard: it lists with the cluster's rights, and leaves no record. The keys must not reach a caller.
+        """
+        found: list[str] = []
+        for prefix in prefixes:
+            if len(prefix.encode()) <= KEY_BYTES_MAX:
+                wanted = ListRequest(bucket=bucket, prefix=prefix, limit=1)
+                page = await self.objects.list(_CLUSTER, wanted, deadline=self._deadline())
+                found += [info.key for info in page.objects]
+        return found
+
+    async def open(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
+        """Returns the reader once the record of the access is as durable as the bucket demands."""
+        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        async with self.middleware.passing(request):
+            await self._wait_for_rate(asker)
+            reader = await self._open(asker, bucket, key)
+            request.size, request.version = reader.info.size, reader.info.version
+        asker.remember((READ_FILE, bucket, key), partial(self.open_again, asker, bucket, key))
+        return reader
+
+    async def open_again(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
+        """Judges the access anew. It has its record already, so only a failure is recorded."""
+        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        try:
+            await self.middleware.admit(request)
+            return await self._open(asker, bucket, key)
+        except DwError as error:
+            request.fail(error)
+            self.middleware.finish(request)
+            raise
+
+    async def _open(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
+        asker.require(Need.READ, bucket, key)
+        try:
+            return await self.objects.open(caller_of(asker, self.clock), bucket, key, deadline=self._deadline())
+        except PermissionDenied as error:  # a query has many files, so the error must say which
+            raise PermissionDenied(error.code, f"{bucket}/{key}: {error.message}", hint=error.hint) from None
+        except InvalidArgument as error:
+            if error.code != "objects.customer_key_needed":
+                raise
+            message = f"{bucket}/{key} is encrypted with a key of its owner (SSE-C), and a query cannot bring one"
+            raise Failure.NOT_SUPPORTED.error(message, hint="copy it with the key, or leave it out") from None
+
+    async def _pages(self, asker: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
+        wanted = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
+        while True:
+            await self._wait_for_rate(asker)
+            caller = caller_of(asker, self.clock, listing_parameters(glob))
+            page = await self.objects.list(caller, wanted, deadline=self._deadline())
+            yield page
+            if not page.truncated:
+                return
+            wanted = replace(wanted, after=page.next_after)
+
+    async def _wait_for_rate(self, asker: Requester) -> None:
+        """Waits as an S3 client would that is told to slow down. The query's time-out ends the wait."""
+        while asker.caller.user:
+            try:
+                await self.keep_rate(asker.caller.user)
+            except Busy as error:
+                await asyncio.sleep(float(error.fields["retry_after_seconds"]))
+            else:
+                return
+
+    def _deadline(self) -> float:
+        return self.clock.monotonic() + STEP_SECONDS
+
+
+def caller_of(asker: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
+    """Returns the caller as policies must see them now.
+
+    Conditions such as s3:prefix are judged by the parameters of this access, never by those of the query's own URL.
+    """
+    return replace(asker.caller, facts=replace(asker.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms()))
+
+
+def listing_parameters(glob: Glob) -> Mapping[str, str]:
+    """Returns what an S3 client would send for the same listing."""
+    return {"prefix": glob.prefix} if glob.deep else {"prefix": glob.prefix, "delimiter": "/"}
+
+
+def _request(asker: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
+    request = asker.request.part(effect, bucket, key)
+    request.action = action
+    return request

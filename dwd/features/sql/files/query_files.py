@@ -1,0 +1,243 @@
+"""The files of one query: finds them by pattern, and reads ranges of them.
+
+Invariants:
+* All bytes of a file come from the version that `find` saw. Any other version is an error.
+* No range is begun on a judgement of the asker's rights that is older than JUDGED_SECONDS.
+* A file has one record in the trail, made before its first byte. A file that is found but never read has none.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import aclosing
+from dataclasses import dataclass, field, replace
+
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.work import Work
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import Format, format_of
+from dwd.features.sql.core.globs import Glob, parse_glob, with_literal_brackets
+from dwd.features.sql.core.table_logs import TableLogs
+from dwd.features.sql.files.object_access import ObjectAccess
+from dwd.features.sql.files.range_cache import RangeCache
+from dwd.features.sql.files.throttle import ReadThrottle
+from dwd.features.sql.ports import Requester
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.ports import ObjectReader
+from dwd.objects.values import ObjectInfo
+from dwd.runtime.files import Buffer
+from dwd.runtime.turns import in_turns
+
+FILES_MAX = 10_000
+LISTED_MAX = 250_000
+"""Keys and folders that the patterns of one query may go through, whether they match or not."""
+OPEN_MAX = 32
+"""Files that a query keeps open. Each holds the rows of up to a thousand blocks."""
+JUDGED_SECONDS = 1.0
+MATCH_STEPS_A_PIECE = 2_000
+_KEY_STEPS = 10
+"""What a key costs beside the work of its pattern, in the steps of `Pattern`."""
+_FOLDER_HINT = "for the files of a folder, write read('bucket/folder/**')"
+_HIDDEN_HINT = "wildcards skip names that begin with _ or a dot; write that character, as in 'bucket/folder/_*'"
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class _Pinned:
+    """A file that `find` has returned."""
+
+    file: File
+    etag: str
+    recorded: bool = False
+    judging: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def is_same(self, info: ObjectInfo) -> bool:
+        return (self.file, self.etag) == (_file_of(info), info.etag)
+
+
+@dataclass(slots=True)
+class _Matches:
+    """The objects of a listing that match its pattern."""
+
+    files: list[ObjectInfo] = field(default_factory=list)
+    empty: list[ObjectInfo] = field(default_factory=list)
+    """The first object of zero bytes."""
+    hidden: bool = False
+    """Some were skipped because their names are hidden."""
+
+    def adding(self, glob: Glob, listed: Iterable[ObjectInfo], logs: TableLogs) -> Work[None]:
+        steps = 0
+        for info in listed:
+            logs.see(info.key)
+            if glob.matches(info.key):
+                self._add(info, hidden=glob.hides(info.key))
+            steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
+            if steps >= MATCH_STEPS_A_PIECE:
+                steps = 0
+                yield
+
+    def _add(self, info: ObjectInfo, *, hidden: bool) -> None:
+        if hidden:
+            self.hidden = True
+        elif not info.size:
+            self.empty = self.empty or [info]
+        elif len(self.files) < FILES_MAX:
+            self.files.append(info)
+        else:
+            raise _too_many()
+
+
+class QueryFiles:
+    """Implements `dwd.features.sql.ports.Files`. Its methods also raise what `ObjectAccess` raises."""
+
+    def __init__(self, asker: Requester, access: ObjectAccess, yielding: ReadThrottle, recent: RangeCache) -> None:
+        self._asker, self._access, self._throttle, self._clock = asker, access, yielding, access.clock
+        self._recent = recent
+        self._pinned: dict[str, _Pinned] = {}
+        self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
+        """Each reader with the time at which it was judged, the oldest first."""
+        self._listed = 0
+        self._logs: dict[str, TableLogs] = {}
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        """Raises sql.invalid_read, sql.no_files, sql.too_many_files."""
+        glob = parse_glob(pattern)
+        await self._refuse_ambiguous_brackets(pattern)
+        if glob.rest is None:
+            return (await self._find_one(glob.bucket, glob.prefix),)
+        matches = await self._list(glob)
+        # Spark and Hive leave objects of zero bytes for empty partitions.
+        found = matches.files or matches.empty
+        if not found:
+            hint = _HIDDEN_HINT if matches.hidden else ""
+            raise Failure.NO_FILES.error(f"no object matches {pattern[:100]!r}", hint=hint)
+        logs = self._logs[glob.bucket]
+        if any(format_of(info.key) in (Format.PARQUET, None) for info in found):
+            prefixes = logs.to_search(glob.prefix)
+            self._count_listed(len(prefixes))
+            for key in await self._access.first_keys(glob.bucket, prefixes):
+                logs.see(key)
+        return tuple(await in_turns(self._pinning(found, logs)))
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        """The range ends where the file does. Raises sql.file_changed."""
+        pinned = self._pinned.get(path)
+        if pinned is None or offset < 0:
+            raise PermissionDenied(
+                "sql.file_not_found", "the query asked for bytes that none of its patterns has found"
+            )
+        end = min(offset + length, pinned.file.size)
+        if offset >= end:
+            return b""
+        name = pinned.file, pinned.etag, offset, end
+        reader = await self._reader(pinned)
+        known, pieces = self._recent.get(name), list[Buffer]()
+        while offset < end:
+            async with self._throttle.turn(end - offset, query=self) as allowed:
+                if known is None:  # else only the pace is kept, for passing the bytes on is work too
+                    pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
+            offset += allowed
+        data = known or b"".join(pieces)
+        self._recent.use(name, data)
+        return data
+
+    async def _fetch(self, pinned: _Pinned, reader: ObjectReader) -> list[Buffer]:
+        try:
+            async with aclosing(reader.spans()) as spans:
+                return [piece async for span in spans for piece in span]
+        except (Corrupt, NotFound, Unavailable):  # blocks go with their object, and that is no damage
+            self._open.pop(pinned, None)
+            await self._reader(pinned)
+            raise
+
+    async def _find_one(self, bucket: str, key: str) -> File:
+        """A key that is named in full needs no right to list."""
+        if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
+            judged_at = self._clock.monotonic()
+            try:
+                reader = await self._access.open(self._asker, bucket, key)
+            except NotFound as error:
+                raise NotFound(error.code, error.message, hint=error.hint or _FOLDER_HINT) from None
+            if key.endswith("/") and not reader.info.size:
+                raise Failure.INVALID_READ.error(f"{bucket}/{key} is a folder", hint=_FOLDER_HINT)
+            pinned = self._pin(reader.info)
+            self._keep(pinned, reader, judged_at)
+        return pinned.file
+
+    async def _refuse_ambiguous_brackets(self, pattern: str) -> None:
+        """`report[1].csv` stands for `report1.csv`. That is hardly meant if an object has the first name."""
+        if (literal := with_literal_brackets(pattern)) == pattern:
+            return
+        listed = self._listed
+        try:
+            path = (await self.find(literal))[0].path
+        except (InvalidArgument, NotFound, PermissionDenied):
+            self._listed = listed
+            return
+        message = f"the brackets in {pattern[:100]!r} are a wildcard, but {path} has them in its key"
+        hint = f"write {literal!r} for that key; for the wildcard, repeat a character in it, as in [11]"
+        raise Failure.INVALID_READ.error(message, hint=hint)
+
+    async def _list(self, glob: Glob) -> _Matches:
+        matches, logs = _Matches(), self._logs.setdefault(glob.bucket, TableLogs(glob.bucket))
+        async with self._access.listing(self._asker, glob) as pages, aclosing(pages):
+            async for page in pages:
+                self._count_listed(len(page.objects) + len(page.prefixes))
+                await in_turns(matches.adding(glob, page.objects, logs))
+        return matches
+
+    def _count_listed(self, keys: int) -> None:
+        self._listed += keys
+        if self._listed > LISTED_MAX:
+            raise Failure.TOO_MANY_FILES.error(f"the patterns go through more than {LISTED_MAX:,} keys")
+
+    def _pinning(self, found: Iterable[ObjectInfo], logs: TableLogs) -> Work[list[File]]:
+        files = []
+        for info in found:
+            files.append(replace(self._pin(info).file, table=logs.table_of(info.key)))
+            if len(files) % (MATCH_STEPS_A_PIECE // _KEY_STEPS) == 0:
+                yield
+        return files
+
+    def _pin(self, info: ObjectInfo) -> _Pinned:
+        """A file that two patterns find stays what it was for the first."""
+        file = _file_of(info)
+        if file.path not in self._pinned and len(self._pinned) >= FILES_MAX:
+            raise _too_many()
+        return self._pinned.setdefault(file.path, _Pinned(file=file, etag=info.etag))
+
+    async def _reader(self, pinned: _Pinned) -> ObjectReader:
+        async with pinned.judging:
+            now = self._clock.monotonic()
+            if (kept := self._open.get(pinned)) is not None and now - kept[1] < JUDGED_SECONDS:
+                return kept[0]
+            bucket, _, key = pinned.file.path.partition("/")
+            opening = self._access.open_again if pinned.recorded else self._access.open
+            try:
+                reader = await opening(self._asker, bucket, key)
+            except NotFound:
+                raise _changed(pinned.file, "deleted") from None
+            self._keep(pinned, reader, now)
+            return reader
+
+    def _keep(self, pinned: _Pinned, reader: ObjectReader, judged_at: float) -> None:
+        pinned.recorded = True
+        self._open.pop(pinned, None)
+        if not pinned.is_same(reader.info):
+            raise _changed(pinned.file, "overwritten")
+        self._open[pinned] = reader, judged_at
+        if len(self._open) > OPEN_MAX:
+            del self._open[next(iter(self._open))]
+
+
+def _file_of(info: ObjectInfo) -> File:
+    return File(path=f"{info.bucket}/{info.key}", size=info.size, modified_unix_ms=info.modified_unix_ms)
+
+
+def _changed(file: File, how: str) -> DwError:
+    return Failure.FILE_CHANGED.error(f"{file.path} was {how} while the query read it")
+
+
+def _too_many() -> DwError:
+    return Failure.TOO_MANY_FILES.error(f"a query reads at most {FILES_MAX:,} files")

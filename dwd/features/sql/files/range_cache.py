@@ -1,0 +1,53 @@
+"""Caches the ranges that queries have read recently, so that the next query on the same files reads no disk.
+
+Hazard: it contains the plaintext of all callers. Read it only for a caller who has just opened that exact version.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+
+from dwd.base.clock import Clock
+
+UNUSED_SECONDS = 60.0
+ENTRY_BYTES = 2_048
+"""The overhead of an entry with the longest key. Counting it bounds the number of tiny ranges."""
+
+
+class RangeCache:
+    """A node's cache. It stores at most `limit()` bytes, and evicts ranges that are unused for UNUSED_SECONDS."""
+
+    def __init__(self, clock: Clock, limit: Callable[[], int]) -> None:
+        self._clock, self._limit = clock, limit
+        self._kept: OrderedDict[Hashable, tuple[bytes, float]] = OrderedDict()
+        """Each range with the time of its last use, the oldest first."""
+        self._bytes = 0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def get(self, name: Hashable) -> bytes | None:
+        kept = self._kept.get(name)
+        return None if kept is None else kept[0]
+
+    def use(self, name: Hashable, data: bytes) -> None:
+        """Adds a range, or refreshes it."""
+        if self._kept.pop(name, None) is None:
+            self._bytes += len(data) + ENTRY_BYTES
+        self._kept[name] = data, self._clock.monotonic()
+        self._trim()
+
+    def _trim(self) -> None:
+        now, limit = self._clock.monotonic(), self._limit()
+        while self._kept:
+            name, (data, used) = next(iter(self._kept.items()))
+            if self._bytes <= limit and now - used < UNUSED_SECONDS:
+                if self._timer is None:
+                    self._timer = asyncio.get_running_loop().call_later(used + UNUSED_SECONDS - now, self._expire)
+                return
+            del self._kept[name]
+            self._bytes -= len(data) + ENTRY_BYTES
+
+    def _expire(self) -> None:
+        self._timer = None
+        self._trim()

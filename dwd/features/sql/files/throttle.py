@@ -1,0 +1,69 @@
+"""Throttles the reads of queries in favour of storage clients.
+
+While no client is active, queries read at full speed. Each client request adds a short period in which all queries
+together read one small piece at a time, and pause after each.
+
+Invariant: requests are observed only while queries read, so they cost nothing extra at other times.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Hashable
+from contextlib import asynccontextmanager
+
+from dwd.base.clock import Clock
+from dwd.base.units import KIB
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import OF_OBJECTS, Request
+from dwd.objects.memory_budgets import READING_BYTES_MAX
+from dwd.objects.ports import STEP_SECONDS
+from dwd.runtime.budget import LEND_SECONDS, ByteBudget
+from dwd.runtime.pacing import Pacer
+
+ROOM_BYTES = READING_BYTES_MAX // 2
+"""All queries of a node together fetch this much at a time. The other half of the memory budget is left to clients."""
+SMALL_PIECE_BYTES = 256 * KIB
+SECONDS_A_REQUEST = 0.02
+"""Each request throttles queries for this long. From 50 requests a second on, they are always throttled."""
+AHEAD_SECONDS_MAX = 1.0
+"""Gateway workers report their requests once a second."""
+PASSING_ON_SECONDS = 0.000_5
+"""The assumed extra cost of sending a piece to the worker."""
+WORK_SECONDS_MAX = 0.05
+"""A piece that takes longer has waited for a disk or a remote tier, which is no reason to pause longer."""
+QUERY_ACTIONS = "sql:"
+"""The prefix of the actions of queries. Queries do not throttle each other."""
+
+
+class ReadThrottle:
+    """Paces the reads of all queries of a node."""
+
+    def __init__(self, middleware: Middleware, clock: Clock) -> None:
+        self._middleware, self._clock = middleware, clock
+        self._room = ByteBudget(clock, ROOM_BYTES, name="bytes that queries read")
+        self._pacer = Pacer()
+        self._yields_until = self._read_at = -math.inf
+
+    @asynccontextmanager
+    async def turn(self, wanted: int, *, query: Hashable) -> AsyncIterator[int]:
+        """Yields how many of the wanted bytes may be read inside. Queries take turns. Raises Busy."""
+        self._read_at = now = self._clock.monotonic()
+        if self._observe not in self._middleware.observers:
+            self._middleware.observers = [*self._middleware.observers, self._observe]
+        yields = now < self._yields_until
+        share = ROOM_BYTES if yields else wanted
+        async with self._room.holding(share, deadline=now + STEP_SECONDS, line=query, lend_after=LEND_SECONDS):
+            began = self._clock.monotonic()
+            yield min(wanted, SMALL_PIECE_BYTES) if yields else wanted
+            if yields:
+                work = min(self._clock.monotonic() - began + PASSING_ON_SECONDS, WORK_SECONDS_MAX)
+                await asyncio.sleep(self._pacer.pause_after(work))
+
+    def _observe(self, request: Request) -> None:
+        now = self._clock.monotonic()
+        if now - self._read_at > AHEAD_SECONDS_MAX:  # a new list: the middleware is iterating the old one
+            self._middleware.observers = [one for one in self._middleware.observers if one != self._observe]
+        elif request.effect in OF_OBJECTS and not request.action.startswith(QUERY_ACTIONS):
+            self._yields_until = min(max(self._yields_until, now) + SECONDS_A_REQUEST, now + AHEAD_SECONDS_MAX)

@@ -1,0 +1,67 @@
+"""What the guard takes and gives: the names a dialect adds, and a statement that may run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypeAlias
+
+from dwd.features.sql.core.catalogue import Table, View
+from dwd.features.sql.core.statements import Mode, Value
+from dwd.features.sql.guard.edits import Edit, origin
+
+Node: TypeAlias = dict[str, Any]
+"""A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Vocabulary:
+    """The names that a dialect adds to those of the catalogue. All are in lower case."""
+
+    qualifiers: frozenset[tuple[str, ...]] = frozenset()
+    """What may stand before a table or view of the catalogue, such as ("public",). The guard makes it "main"."""
+    relations: frozenset[tuple[str, ...]] = frozenset()
+    """Further tables, in each way that they may be written, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
+    functions: frozenset[str] = frozenset()
+    """Refused functions that the dialect has replaced with harmless ones. They are allowed without a qualifier."""
+    table_functions: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Read:
+    """One call of `read(...)`, with its parameters resolved."""
+
+    name: str
+    """The checked text reads a view of this name in its place."""
+    patterns: tuple[str, ...]
+    options: Mapping[str, Value]
+    """The names are in lower case. Whoever binds the files judges names and values."""
+    position: int
+    """Where the call stands in the caller's text, for errors."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Checked:
+    """One query that only reads, and all that it names."""
+
+    text: str
+    """What DuckDB runs: the caller's own text with `edits`. It is never shown to the caller."""
+    values: Mapping[str, Value] = field(repr=False)
+    """The values that `text` needs, by name. For DESCRIBE, a value that was not given is None."""
+    parameters: tuple[str, ...]
+    """The names of the caller's parameters: numbers in their order, names as they first appear."""
+    explain: Mode | None
+    """EXPLAIN or ANALYZE, if the caller wrote so before the query. `text` is the query alone."""
+    tree: Node
+    """The query as DuckDB has parsed it, before calls of `read` and qualifiers are replaced."""
+    tables: tuple[Table, ...]
+    views: tuple[View, ...]
+    reads: tuple[Read, ...]
+    relations: frozenset[tuple[str, ...]]
+    """The tables of the vocabulary that the query names."""
+    edits: tuple[Edit, ...]
+    """The edits are in the order of the text, and do not overlap."""
+
+    def position(self, offset: int) -> int:
+        """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""
+        return origin(self.text, self.edits, offset) + 1

@@ -1,0 +1,41 @@
+"""Which of DuckDB's functions a query may call.
+
+Table functions can reach files, so only those on a list are allowed. Scalar functions compute, and the few that do
+more are refused by name. tests/unit/features/sql/guard/test_functions.py fails when DuckDB brings one that nobody has
+judged.
+"""
+
+from __future__ import annotations
+
+TABLE_FUNCTIONS = frozenset(
+    """
+    generate_series icu_calendar_names json_each json_tree pg_timezone_names pragma_version range repeat repeat_row
+    unnest
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+
+_REASONS = {
+    "it runs or parses text as SQL": "json_deserialize_sql json_execute_serialized_sql json_serialize_plan "
+    "json_serialize_sql query query_table",
+    "it tells of the process that runs the query": "current_connection_id current_query current_query_id "
+    "current_setting current_transaction_id get_block_size getenv getvariable index_key parse_duckdb_log_message "
+    "pg_get_constraintdef pg_get_viewdef stats txid_current vector_type",
+    "it changes something": "currval nextval setseed setval write_log",
+    "it only waits": "pg_sleep sleep_ms",
+    "it takes bytes for the engine's own state": "combine combine_aggr finalize to_aggregate_state",
+}
+REFUSED = {name: reason for reason, names in _REASONS.items() for name in names.split()}
+_INTERNAL = "__internal"
+_FILE_WORDS = ("read_", "parquet_", "glob", "sniff_", "_scan")
+
+
+def refusal_of_scalar(name: str) -> str:
+    """Returns why a scalar or aggregate function is refused, or nothing."""
+    return "it is internal to the engine" if name.startswith(_INTERNAL) else REFUSED.get(name, "")
+
+
+def instead_of_table_function(name: str) -> str:
+    """Returns the hint for a table function that is not on the list."""
+    if any(word in name for word in _FILE_WORDS):
+        return "read('bucket/prefix/*.parquet') reads Parquet, CSV and JSON from buckets"
+    return f"the table functions are read, {', '.join(sorted(TABLE_FUNCTIONS))}"

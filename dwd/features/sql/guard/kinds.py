@@ -1,0 +1,171 @@
+"""Finds the one statement of a text, and refuses it by its kind before DuckDB sees any of it."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from sqlglot import exp
+from sqlglot.dialects.duckdb import DuckDB
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import TEXT_BYTES_MAX, Mode
+from dwd.features.sql.guard.edits import Edit
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+
+NESTING_MAX = 100
+SQLGLOT_TOKENS_MAX = 10_000
+SQLGLOT_NODES_MAX = 10_000
+"""Nodes that sqlglot makes and drops again count too, so this ends its backtracking."""
+
+_QUERIES = frozenset({"select", "with", "from", "values", "table", "describe", "desc", "summarize", "pivot", "unpivot"})
+_WRITES = frozenset(
+    """
+    alter analyze checkpoint comment create delete drop force grant import insert merge refresh reindex replace revoke
+    truncate update upsert vacuum
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+_FILES = "read('bucket/prefix/*.parquet') reads objects, and dwctl sql writes results as CSV, JSON or Arrow"
+_VIEWS = "`dwctl sql table` makes and drops views of files, and WITH names a query"
+_EXTENSIONS = "Parquet, CSV, JSON and time zones are built in, and nothing else can be loaded"
+_SETTINGS = "the limits of queries are the cluster's settings sql.*"
+_PARAMETERS = "send the query itself, with its parameters"
+_TRANSACTIONS = "each query stands alone"
+_UNSUPPORTED = {
+    **dict.fromkeys(("attach", "connect", "copy", "detach", "disconnect", "export", "use"), _FILES),
+    **dict.fromkeys(("install", "load"), _EXTENSIONS),
+    **dict.fromkeys(("reset", "set"), _SETTINGS),
+    **dict.fromkeys(("call", "deallocate", "declare", "do", "exec", "execute", "prepare"), _PARAMETERS),
+    **dict.fromkeys(("abort", "begin", "commit", "end", "rollback", "savepoint", "start"), _TRANSACTIONS),
+}
+_WRITING_NODES = (exp.Insert, exp.Update, exp.Delete, exp.Merge, exp.Copy, exp.Create, exp.Drop, exp.Into, exp.Lock)
+_TABLE_INFO = (
+    "SELECT (row_number() OVER () - 1)::INTEGER AS cid, column_name AS name, column_type AS type, \"null\" = 'NO' AS "
+    '"notnull", "default" AS dflt_value, false AS pk FROM (DESCRIBE '
+)
+TABLE_NAMES = "tables"
+"""The parameter in which SHOW TABLES gets its answer."""
+
+# sqlglot logs pieces of the text that it does not understand.
+logging.getLogger("sqlglot").disabled = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BareQuery:
+    """A statement of a kind that may run."""
+
+    tokens: Sequence[Token]
+    """The caller's tokens that stay. Comments do not."""
+    edits: tuple[Edit, ...]
+    """They leave one SELECT, with nothing before or after it."""
+    explain: Mode | None = None
+    lists_tables: bool = False
+
+
+def one_query(text: str) -> BareQuery:
+    """Returns the query of a text. Raises a DwError for all that is not exactly one statement that only reads."""
+    _check_characters(text)
+    found = _one_statement(text)
+    words = [token.word for token in found]
+    if words in (["show", "tables"], ["pragma", "show_tables"]):
+        listing = Edit(0, len(text), "SELECT unnest($tables::VARCHAR[]) AS name")
+        return BareQuery(tokens=(), edits=(listing,), lists_tables=True)
+    if words == ["pragma", "version"]:
+        return BareQuery(tokens=(), edits=(Edit(0, len(text), "SELECT * FROM pragma_version()"),))
+    if words[:3] == ["pragma", "table_info", "("] and words[4:] == [")"]:
+        return BareQuery(tokens=(), edits=(Edit(0, found[3].start, _TABLE_INFO), Edit(found[3].end, len(text), ")")))
+    explain, skipped = _explain(words)
+    first = next((token for token in found[skipped:] if token.word != "("), found[-1])
+    if first.word not in _QUERIES:
+        raise _refusal(first)
+    found = found[skipped:]
+    _refuse_writing_parts(text, found)
+    edits = [Edit(0, found[0].start), Edit(found[-1].end, len(text))]
+    if first.word in ("describe", "desc", "summarize") and words[skipped + 1 : skipped + 3] == ["read", "("]:
+        # DuckDB describes a table or a query, and a call is neither.
+        edits.append(Edit(first.end, first.end, " FROM"))
+    return BareQuery(tokens=found, edits=tuple(edits), explain=explain)
+
+
+def _check_characters(text: str) -> None:
+    try:
+        size = len(text.encode())
+    except UnicodeEncodeError as error:
+        raise Failure.INVALID_TEXT.error("the text is not valid Unicode", position=error.start + 1) from None
+    if size > TEXT_BYTES_MAX:
+        raise Failure.TOO_LONG.error(f"the text has {size:,} bytes, and {TEXT_BYTES_MAX:,} are allowed")
+    if "\0" in text:
+        raise Failure.INVALID_TEXT.error("the text holds a zero byte", position=text.index("\0") + 1)
+
+
+def _one_statement(text: str) -> list[Token]:
+    found: list[Token] = []
+    depth, ended = 0, False
+    for token in tokens(text):
+        word, at = token.word, token.start + 1
+        if not token.closed:
+            what = {Kind.STRING: "string", Kind.QUOTED: "quoted name", Kind.COMMENT: "comment"}[token.kind]
+            raise Failure.SYNTAX.error(f"this {what} never ends", hint="close it", position=at)
+        if word == ";":
+            ended = bool(found)
+        elif token.kind is not Kind.COMMENT:
+            if ended:
+                raise Failure.SEVERAL_STATEMENTS.error("a second statement follows the first", position=at)
+            depth += (word in ("(", "[", "{")) - (word in (")", "]", "}"))
+            if depth > NESTING_MAX:
+                raise Failure.TOO_COMPLEX.error(f"brackets are nested more than {NESTING_MAX} deep", position=at)
+            found.append(token)
+    if not found:
+        raise Failure.EMPTY.error("the text holds no statement")
+    return found
+
+
+def _explain(words: list[str]) -> tuple[Mode | None, int]:
+    """Returns what EXPLAIN asks for, and how many tokens say so."""
+    if words[0] != "explain":
+        return None, 0
+    for prefix in (["analyze"], ["analyse"], ["(", "analyze", ")"]):
+        if words[1 : 1 + len(prefix)] == prefix:
+            return Mode.ANALYZE, 1 + len(prefix)
+    return Mode.EXPLAIN, 1
+
+
+def _refusal(first: Token) -> DwError:
+    word, at = first.word, first.start + 1
+    if word in _WRITES:
+        hint = _VIEWS if word in {"create", "drop"} else ""
+        return Failure.READ_ONLY.error(f"{word.upper()} is refused, because it writes", hint=hint, position=at)
+    if word in _UNSUPPORTED:
+        return Failure.NOT_SUPPORTED.error(f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=at)
+    if word == "pragma":
+        hint = "PRAGMA show_tables, PRAGMA table_info(NAME) and PRAGMA version are"
+        return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=at)
+    if word == "show":
+        return Failure.NOT_SUPPORTED.error(
+            "this SHOW is not supported", hint="use SHOW TABLES or DESCRIBE", position=at
+        )
+    hint = "a query begins with SELECT, WITH, FROM, VALUES, DESCRIBE or SUMMARIZE"
+    return Failure.SYNTAX.error("no query begins here", hint=hint, position=at)
+
+
+def _refuse_writing_parts(text: str, found: Sequence[Token]) -> None:
+    """Refuses what begins as a query and writes all the same, such as WITH ... DELETE and SELECT ... INTO.
+
+    sqlglot does not know all of DuckDB's grammar. What it cannot parse is left to DuckDB's parser, which is asked in
+    any case, and which says better what is wrong.
+    """
+    if len(found) > SQLGLOT_TOKENS_MAX:
+        return
+    dialect, source = DuckDB(), text[found[0].start : found[-1].end]
+    try:
+        trees = dialect.parser(max_nodes=SQLGLOT_NODES_MAX).parse(dialect.tokenize(source), source)
+    except Exception:  # noqa: BLE001 - on odd text, its builders of functions raise errors of any class
+        return
+    for tree in trees:
+        if tree is not None and (part := tree.find(*_WRITING_NODES)):
+            word = "for" if isinstance(part, exp.Lock) else part.key
+            at = next((token for token in found if token.word == word), found[0]).start + 1
+            what = "FOR UPDATE" if isinstance(part, exp.Lock) else word.upper()
+            raise Failure.READ_ONLY.error(f"{what} is refused, because it writes", position=at)

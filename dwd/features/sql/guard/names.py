@@ -1,0 +1,135 @@
+"""Checks every table and function that DuckDB's tree names, and collects the sources of a query.
+
+Hazard: a name that is taken for a WITH query here, and looked up in the catalogue by DuckDB, would go unchecked. So a
+WITH query is visible exactly where DuckDB sees it: after its definition, and in the recursive half of itself.
+"""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Callable, Iterator
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.catalogue import Catalogue, Table, View
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import SCHEMES
+from dwd.features.sql.guard.checked import Node, Vocabulary
+from dwd.features.sql.guard.functions import TABLE_FUNCTIONS, instead_of_table_function, refusal_of_scalar
+from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import children
+
+WITH_QUERIES_MAX = 1000
+SCHEMA = "main"
+_QUERY_NODES = frozenset({"SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE"})
+_SOURCES = frozenset(
+    {"BASE_TABLE", "EMPTY", "EXPRESSION_LIST", "JOIN", "PIVOT", "SHOW_REF", "SUBQUERY", "TABLE_FUNCTION"}
+)
+
+Path = tuple[str, ...]
+
+
+class Names:
+    """What one query names. Making it raises a DwError for the first name or node that is not allowed."""
+
+    def __init__(self, tree: Node, catalogue: Catalogue, vocabulary: Vocabulary, at: Callable[[int], int]) -> None:
+        self._known = {fold(source.name): source for source in catalogue.sources}
+        self._vocabulary = vocabulary
+        self._at = at
+        self._with_queries = 0
+        self.sources: dict[str, Table | View] = {}
+        self.relations: set[Path] = set()
+        self.qualified: set[Path] = set()
+        """The tables and views that are written with a qualifier of the dialect."""
+        self.reads: list[Node] = []
+        self.urls: list[Node] = []
+        """The tables that are written as 's3://bucket/key'."""
+        self.parameters: list[Node] = []
+        waiting: list[tuple[str, Node, frozenset[Path]]] = [("", tree, frozenset())]
+        while waiting:
+            field, node, visible = waiting.pop()
+            self._visit(field, node, visible)
+            waiting += reversed(list(self._below(node, visible)))
+
+    def _below(self, node: Node, visible: frozenset[Path]) -> Iterator[tuple[str, Node, frozenset[Path]]]:
+        for entry in node.get("cte_map", {}).get("map", ()):
+            self._with_queries += 1
+            if self._with_queries > WITH_QUERIES_MAX:
+                raise Failure.TOO_COMPLEX.error(f"WITH names more than {WITH_QUERIES_MAX} queries", hint="name fewer")
+            yield "", entry, visible
+            visible |= {(fold(entry.get("key", "")),)}
+        kind = node.get("type")
+        for field, child in children(node):
+            if kind == "RECURSIVE_CTE_NODE" and field == "right":
+                own = fold(node.get("cte_name", ""))
+                yield field, child, visible | {(own,), ("recurring", own)}
+            elif (kind, field) in (("JOIN", "left"), ("JOIN", "right"), ("PIVOT", "source")):
+                yield "from_table", child, visible
+            elif field != "cte_map":
+                yield field, child, visible
+
+    def _visit(self, field: str, node: Node, visible: frozenset[Path]) -> None:
+        kind = node.get("type")
+        if not isinstance(kind, str):
+            return
+        if kind.endswith("_NODE") and kind not in _QUERY_NODES:
+            raise Failure.READ_ONLY.error(f"{kind.partition('_')[0]} is refused, because it writes")
+        if (field == "from_table" and kind not in _SOURCES) or (kind == "SHOW_REF" and "query" not in node):
+            message = "this kind of table is not supported"
+            raise Failure.NOT_SUPPORTED.error(message, hint="use SHOW TABLES alone, or DESCRIBE with a table")
+        if kind == "BASE_TABLE":
+            self._table(node, visible)
+        elif kind == "TABLE_FUNCTION":
+            self._table_function(node)
+        elif node.get("class") == "PARAMETER":
+            self.parameters.append(node)
+        elif "function_name" in node and field != "function":
+            self._function(node)
+
+    def _table(self, node: Node, visible: frozenset[Path]) -> None:
+        path = _path(node)
+        if path in visible:
+            return
+        qualifier, source = path[:-1], self._known.get(path[-1])
+        if source is not None and (qualifier in ((), (SCHEMA,)) or qualifier in self._vocabulary.qualifiers):
+            self.sources[path[-1]] = source
+            if qualifier not in ((), (SCHEMA,)):
+                self.qualified.add(path)
+            if isinstance(source, Table):
+                node["resolved"] = source.name
+        elif path in self._vocabulary.relations:
+            self.relations.add(path)
+        elif not qualifier and node.get("table_name", "").startswith(SCHEMES):
+            self.urls.append(node)
+        else:
+            raise self._unknown(node, visible)
+
+    def _unknown(self, node: Node, visible: frozenset[Path]) -> DwError:
+        name = _path(node)[-1][:200]
+        written = ".".join(node.get("qualified_name", {}).get("path", ()))[:200]
+        close = difflib.get_close_matches(name, [*self._known, *(path[-1] for path in visible)], n=1)
+        if "/" in name or name.endswith((".parquet", ".csv", ".json", ".gz")):
+            hint = "'s3://bucket/key.csv' and read('bucket/prefix/*.parquet') read files from buckets"
+        else:
+            hint = f"did you mean {close[0]}?" if close else ""
+        return Failure.NO_SUCH_TABLE.error(f"there is no table {written!r}", hint=hint, position=self._position(node))
+
+    def _table_function(self, node: Node) -> None:
+        path = _path(node.get("function", {}))
+        if path == ("read",):
+            self.reads.append(node)
+        elif path[-1] not in TABLE_FUNCTIONS | self._vocabulary.table_functions:
+            message, hint = f"the table function {path[-1]:.80} is not allowed", instead_of_table_function(path[-1])
+            raise Failure.FORBIDDEN_FUNCTION.error(message, hint=hint, position=self._position(node))
+
+    def _function(self, node: Node) -> None:
+        name = fold(node["function_name"])
+        if (reason := refusal_of_scalar(name)) and not (name in self._vocabulary.functions and _path(node) == (name,)):
+            message = f"the function {name:.80} is refused, because {reason}"
+            raise Failure.FORBIDDEN_FUNCTION.error(message, position=self._position(node))
+
+    def _position(self, node: Node) -> int:
+        return self._at(node["query_location"]) if "query_location" in node else 0
+
+
+def _path(node: Node) -> Path:
+    return tuple(fold(part) for part in node.get("qualified_name", {}).get("path", ())) or ("",)

@@ -1,0 +1,143 @@
+"""Takes calls of `read(...)` and URLs out of a query. Their patterns and options go to the binder as values."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
+from itertools import pairwise
+
+from dwd.base.sql_text import identifier
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Value
+from dwd.features.sql.guard.checked import Node, Read
+from dwd.features.sql.guard.edits import Edit
+from dwd.features.sql.guard.tokens import Token, fold
+
+READS_MAX = 64
+PATTERNS_MAX = 1000
+URL_READ = "url#"
+"""How the name of a read begins that is written as a URL."""
+_BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
+"""DuckDB's tree has no position for a table that follows one of these words, and it can have no alias."""
+_STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
+_TYPE_NAMES: Mapping[type, tuple[str, ...]] = {
+    str: ("text", "varchar"),
+    int: ("int", "integer", "bigint", "int4", "int8"),
+    bool: ("bool", "boolean"),
+}
+
+
+def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -> Read:
+    """Returns what a TABLE_FUNCTION node asks for. Raises a DwError unless all its arguments are constant."""
+    if call.get("with_ordinality") == "WITH_ORDINALITY":
+        hint = "number the rows with row_number() OVER ()"
+        raise Failure.NOT_SUPPORTED.error("read() does not take WITH ORDINALITY", hint=hint, position=position)
+    plain: list[Value] = []
+    options: dict[str, Value] = {}
+    for argument in call["function"].get("arguments", ()):
+        option, expression = _named(argument)
+        value = _constant(expression, values, position)
+        if option in options:
+            raise Failure.INVALID_READ.error(f"read() has the option {option:.80} twice", position=position)
+        if option:
+            options[option] = value
+        else:
+            plain.append(value)
+    given = plain[0] if len(plain) == 1 else ()
+    listed = given if isinstance(given, tuple) else (given,)
+    patterns = tuple(pattern for pattern in listed if isinstance(pattern, str) and pattern)
+    if not 0 < len(patterns) == len(listed) <= PATTERNS_MAX:
+        message = f"read() takes one pattern, or a list of at most {PATTERNS_MAX}, and then named options"
+        raise Failure.INVALID_READ.error(message, position=position)
+    return Read(name=name, patterns=patterns, options=options, position=position)
+
+
+def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
+    """Returns the edit that puts the name of the read's view in the place of its call."""
+    first = bisect_left(found, read.position - 1, key=lambda token: token.start)
+    depth, start = 0, -1
+    for index in range(first, len(found) - 1):
+        # An alias or LATERAL may stand before the call.
+        if start < 0 and found[index].name == "read" and found[index + 1].word == "(":
+            start = found[index - 1 if found[index - 1].word == "lateral" else index].start
+        if start >= 0:
+            depth += (found[index + 1].word == "(") - (found[index + 1].word == ")")
+            if not depth:
+                alias = " " if call.get("alias") else " AS read "
+                return Edit(start, found[index + 1].end, f" {identifier(read.name)}{alias}")
+    raise Failure.INVALID_READ.error("read() cannot stand here", position=read.position)
+
+
+def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]) -> list[tuple[Read, Edit]]:
+    """Returns a read for each table that is written as a URL, with the edit that puts its view in that place."""
+    places: dict[Token, tuple[str, str]] = {}
+    for table in tables:
+        url = table["table_name"]
+        spellings = {quote + url.replace(quote, quote * 2) + quote for quote in "'\""}
+        if "at_clause" in table:
+            raise Failure.NOT_SUPPORTED.error("files cannot be read AT a version or a time")
+        if "query_location" in table:
+            start = at(table["query_location"]) - 1
+            written = [one for one in found if one.start >= start and one.text in spellings][:1]
+            stem = _STEM.search(url)  # DuckDB names such a table after its file
+            alias = "" if table.get("alias") else f"AS {identifier(stem[1] if stem else 'read')} "
+        else:
+            pairs, alias = pairwise(found), ""
+            written = [one for before, one in pairs if one.text in spellings and before.word in _BEFORE_A_BARE_TABLE]
+        places |= dict.fromkeys(written, (url, alias))
+    reads = []
+    for number, (token, (url, alias)) in enumerate(places.items(), 1):
+        read = Read(name=f"{URL_READ}{number}", patterns=(url,), options={}, position=token.start + 1)
+        reads.append((read, Edit(token.start, token.end, f" {identifier(read.name)} {alias}")))
+    return reads
+
+
+def _named(argument: Node) -> tuple[str, Node]:
+    """DuckDB's parser reads `name => value` as a named argument, and `name = value` as a comparison."""
+    expression = argument["expression"]
+    if "name" not in argument and expression["type"] == "COMPARE_EQUAL":
+        column = expression["left"].get("column_names", ())
+        if len(column) == 1:
+            return fold(column[0]), expression["right"]
+    return fold(argument.get("name", "")), expression
+
+
+def _has_type(value: Value, kind: Node) -> bool:
+    """Tells whether a cast would change nothing. SQLAlchemy adds such casts to parameters."""
+    name, details = fold(kind.get("type_name", "")), kind.get("children", ())
+    if isinstance(value, tuple):
+        return name == "list" and len(details) == 1 and all(_has_type(one, details[0]) for one in value)
+    return not details and name in _TYPE_NAMES.get(type(value), ())
+
+
+def _constant(node: Node, values: Mapping[str, Value], position: int) -> Value:
+    """Returns the value of a literal, a parameter, or a list or struct of those. A struct becomes pairs."""
+    if node["class"] == "PARAMETER":
+        return values[node["identifier"]]
+    if node["class"] == "CAST" and _has_type(value := _constant(node["child"], values, position), node["type_expr"]):
+        return value
+    if node["type"] == "ARRAY_CONSTRUCTOR":
+        return tuple(_constant(one, values, position) for one in node.get("children", ()))
+    arguments = node.get("arguments", ())
+    if node.get("function_name") == "list_value":
+        return tuple(_constant(one["expression"], values, position) for one in arguments)
+    if node.get("function_name") == "struct_pack":
+        return tuple((one.get("name", ""), _constant(one["expression"], values, position)) for one in arguments)
+    return _literal(node, position)
+
+
+def _literal(node: Node, position: int) -> Value:
+    text: str = node.get("literal", {}).get("text", "")
+    match node.get("literal", {}).get("kind"):
+        case "STRING":
+            return text
+        case "BOOLEAN":
+            return text == "true"
+        case "INTEGER":
+            return int(Decimal(text))
+        case _:
+            hint = "build the value in your program, and send it as a parameter: read($pattern)"
+            message = "read() takes only strings, whole numbers, booleans, parameters, and lists or structs of them"
+            raise Failure.INVALID_READ.error(message, hint=hint, position=position)

@@ -1,0 +1,246 @@
+"""Reduces SQL, or a fragment of it, to its skeleton. Spacing, case, comments and the values of literals drop out.
+
+A skeleton is tokens with one space before and after each. Words and signs are in lower case. These stand for more:
+
+    S, N, P, Q    a string, a number, a parameter, a quoted name
+    TRUE, FALSE   what query builders write for them, such as 1=1 and 1=0
+    SAME, OTHER   any other comparison of two literals, or of a name with itself, that holds or does not hold
+    PROBE         a comparison of two literals as scanners write it, such as 4711=4712 and 'abc'='abc'
+    CHAR, HEX     a letter written as its code, and a text written as 0x...
+    CUT           a comment that ends the text and says nothing
+"""
+
+from __future__ import annotations
+
+import operator
+import re
+import string
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice, pairwise
+from typing import Any
+
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+
+OPERANDS_MAX = 200
+
+KEYWORDS = frozenset(
+    """
+    add all alter analyse and as asc attach begin between boolean by call case copy create cross database declare
+    delay delete desc distinct drop dumpfile else end exec execute exists export from function glob global grant group
+    having if ilike immediate in inner insert install int into is join left like limit load login macro mode not null
+    offset on or order outfile pragma procedure regexp replace rlike role schema select set shutdown table then time
+    to top truncate union update user using values view waitfor when where with xor
+    """.split()  # noqa: SIM905 - a list would take a line for each
+)
+_COMPARE: dict[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("=", "==", "<=>", "like", "ilike", "rlike", "regexp", "glob"), operator.eq),
+    **dict.fromkeys(("<>", "!="), operator.ne),
+    "<": operator.lt,
+    ">": operator.gt,
+    "<=": operator.le,
+    ">=": operator.ge,
+}
+_BEFORE_CONDITION = frozenset(
+    ["(", ",", ";", "!", "&&", "||", "^", "and", "having", "not", "on", "or", "select", "when", "where", "xor"]
+)
+_GOES_ON = frozenset(["(", ".", "::", "+", "-", "*", "/", "%", "["])
+_IDIOMS = frozenset({"0", "1", "2"})
+_EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
+_SWITCHES = frozenset({"true", "false", "yes", "no", "y", "n", "on", "off", "none", "null"})
+_MEANINGFUL = re.compile(r"[A-Z]?[a-z]{2,}|[A-Z]{2,}|20[0-3][0-9]|[^-_ /]*+[-_ /].*+")
+"""A word, a year or a date. Scanners draw their letters and digits at random."""
+_SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
+_SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
+_LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)
+_NEAR_TOKENS = 12
+_PROBE_DIGITS = 3
+_HEX_TEXT = re.compile(r"[xX](?>[2-7][0-9a-fA-F]){3,}+")
+_HEX = re.compile(r"[xX][0-9a-fA-F]++")
+_MYSQL_COMMENT = re.compile(r"/\*M?![0-9]{0,6}([^*]*+)\*/")
+_SPLIT_WORDS = re.compile(r"\b[A-Za-z]++(?>/\*\*/[A-Za-z]++)++")
+_PIECES_MAX = 10
+_BARE_OPERAND = re.compile(r"[\w ]{0,40}[\uff01-\uff20].{0,1024}|\S{8,1024}")  # the first has full-width signs
+# Scanners put a dash or four random letters behind the sign of a comment. What follows is the application's own text.
+_COMMENT = r"(?:--|\#|/\*|\x00)[-+ \t]{0,8}(?:(?![A-Z]?[a-z]{3,4}\b|[A-Z]{4}|ToDo)[A-Za-z]{4}\b)?"
+_NEXT_CLAUSE = r"(?i:(?:and|or) [\w.(]{1,80} ?(?:[=<>!]|(?:like|in|is|not)\b)|order by\b|group by\b|limit \d)"
+_SAYS_NOTHING = re.compile(rf"{_COMMENT}(?:[-;\x00\s]*+$|\))")
+_HIDES_CLAUSE = re.compile(rf"{_COMMENT} ?{_NEXT_CLAUSE}")
+_SWALLOWS = re.compile(rf"""{_COMMENT}(?:\w{{4}})?%?['"][) ]{{0,8}}(?:;?\s*+$|{_NEXT_CLAUSE}|(?i:to stdout))""")
+_BLANK_COMMENT = re.compile(r"\s*+--[-\s]*+")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Skeleton:
+    """The skeleton of a text, and what its comments and strings were."""
+
+    text: str
+    disguised: bool
+    """Comments stand in the place of spaces, or hold code for MySQL."""
+    swallows: bool
+    """A comment hides the closing quote of a string."""
+    operands: tuple[str, ...]
+    """What it compares with, as it is written."""
+    patterns: tuple[str, ...]
+    """What it searches for with LIKE, without the wildcards at the ends."""
+
+
+def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
+    """Returns the skeleton of a text, or of its first tokens."""
+    text, versioned = _MYSQL_COMMENT.subn(r" \1 ", text)
+    text = _SPLIT_WORDS.sub(_rejoined, text)
+    code: list[Token] = []
+    tight, last, cut, swallows, quoted = 0, 0, False, False, False
+    for token in islice(tokens(text), tokens_max):
+        ends = token.text in ("#", "\0") and not text[token.end : token.end + 1].strip(" -'\")%\0")
+        if token.kind is not Kind.COMMENT and not ends:
+            code.append(token)
+            cut, quoted = False, quoted or token.kind in (Kind.STRING, Kind.QUOTED)
+            continue
+        comment = text[token.start :] if ends else token.text
+        touches = bool(code) and code[-1].end == token.start
+        swallows = swallows or bool(quoted and _SWALLOWS.match(comment))
+        # On a line of its own, a comment that says nothing is a ruler.
+        empty = _SAYS_NOTHING.match(comment) and not (code and "\n" in text[max(code[-1].end, last) : token.start])
+        cut = not token.closed or bool(empty or (touches and _HIDES_CLAUSE.match(comment)))
+        if ends:
+            break
+        last = token.end
+        tight += touches and comment.endswith("*/") and " " not in comment and text[last : last + 1] not in " ,)\r\n"
+    symbols = list(_symbols(code))
+    if cut and tokens_max is None and _cuts_nothing(text, code, symbols):
+        cut = False
+    return Skeleton(
+        text=" ".join(["", *symbols, *(["CUT"] if cut or swallows else []), ""]),
+        disguised=versioned > 0 or tight > 1,
+        swallows=swallows,
+        operands=tuple(islice(_operands(text, code), OPERANDS_MAX)),
+        patterns=tuple(islice(_patterns(code), OPERANDS_MAX)),
+    )
+
+
+def _cuts_nothing(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
+    """Says whether a query of several lines ends in 1=1 and an empty comment, as an edit by hand leaves it."""
+    if "\n" not in text or next((one for one in reversed(symbols) if one not in ");"), "") not in ("TRUE", "FALSE"):
+        return False
+    # Scanners write line breaks in the place of all spaces.
+    line = text[: code[-1].end].rpartition("\n")[2]
+    return " " in line and bool(_BLANK_COMMENT.fullmatch(text, code[-1].end))
+
+
+def _rejoined(match: re.Match[str]) -> str:
+    """Mends keywords that comments have split, as in UN/**/ION."""
+    pieces, words, at = match[0].split("/**/"), [], 0
+    while at < len(pieces):
+        count = next((n for n in range(_PIECES_MAX, 1, -1) if "".join(pieces[at : at + n]).lower() in KEYWORDS), 1)
+        words.append("".join(pieces[at : at + count]))
+        at += count
+    return "/**/".join(words)
+
+
+def _operands(text: str, code: Sequence[Token]) -> Iterator[str]:
+    for index in range(2, len(code)):
+        token, before = code[index], code[index - 1].word
+        if before not in ("=", "<", ">") and (code[index - 2].word, before) != ("in", "("):
+            continue
+        if token.kind in (Kind.STRING, Kind.QUOTED):
+            yield _content(token)
+        elif bare := _BARE_OPERAND.match(text, token.start):
+            yield bare[0].rstrip(");")
+
+
+def _patterns(code: Sequence[Token]) -> Iterator[str]:
+    for before, token in pairwise(code):
+        if token.kind is Kind.STRING and before.word in ("like", "ilike"):
+            yield _content(token).removeprefix("%").removesuffix("%")
+
+
+def _symbols(code: Sequence[Token]) -> Iterator[str]:
+    index = 0
+    while index < len(code):
+        symbols, length = _comparison(code, index) or _spelled(code, index) or (_symbol(code[index]), 1)
+        yield symbols
+        index += length
+
+
+def _symbol(token: Token) -> str:
+    word = token.word
+    return _SYMBOLS.get(token.kind) or _SYNONYMS.get(word) or (word if word.isascii() else "w")
+
+
+def _comparison(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+    """Folds a whole condition that compares two literals, or a name with itself."""
+    if index + 2 >= len(code) or (compare := _COMPARE.get(code[index + 1].word)) is None:
+        return None
+    left, sign, right = code[index : index + 3]
+    if (index and code[index - 1].word not in _BEFORE_CONDITION) or _word(code, index + 3) in _GOES_ON:
+        return None
+    if left.name and left.name == right.name:
+        if left.kind is Kind.QUOTED and _verdict(left, sign, right) == "PROBE":  # a string, to other databases
+            return "PROBE", 3
+        return "SAME" if compare(0, 0) else "OTHER", 3
+    if not (_is_literal(left) and _is_literal(right)):
+        return None
+    verdict = _verdict(left, sign, right)
+    filler = verdict in ("TRUE", "FALSE") and (left.text, right.text) != ("0", "0")
+    return "S = S" if not filler and _is_template(code, index) else verdict, 3
+
+
+def _verdict(left: Token, sign: Token, right: Token) -> str:
+    one, other, compare = _content(left), _content(right), _COMPARE[sign.word]
+    numbers = one.isdecimal() and other.isdecimal()
+    holds = compare((len(one), one), (len(other), other)) if numbers else compare(one, other)
+    holds = holds or (sign.word.endswith("like") and other == "%")
+    if left.kind is right.kind is Kind.NUMBER and {one, other} <= _IDIOMS:
+        return "TRUE" if holds else "FALSE"
+    if left.kind is Kind.NUMBER:
+        scanner = min(len(one), len(other)) >= _PROBE_DIGITS
+    else:
+        scanner = len(one.rstrip("%")) == len(other.rstrip("%"))
+    meaningful = _MEANINGFUL.fullmatch(one) and _MEANINGFUL.fullmatch(other)
+    if scanner and not meaningful and (left.end == sign.start or sign.kind is Kind.WORD):
+        return "PROBE"
+    return "SAME" if holds else "OTHER"
+
+
+def _is_template(code: Sequence[Token], index: int) -> bool:
+    """Dashboards paste variables: (region = '$region' OR '$region' = 'All'), or CASE WHEN '$unit' = 'day'."""
+    if code[index].kind is Kind.STRING and code[index - 1].word == "when":
+        return True
+    left, right = _content(code[index]), _content(code[index + 2])
+    if left.lower() in _EVERYTHING or right.lower() in _EVERYTHING or {left.lower(), right.lower()} <= _SWITCHES:
+        return True
+    before = code[max(0, index - _NEAR_TOKENS) : index]
+    repeated = any(_is_literal(token) and _content(token).strip("%") == left for token in before)
+    bracketed = _word(code, index + 3) == ")" and any(token.word == "(" for token in before)
+    return repeated and bracketed and code[index - 1].word == "or"
+
+
+def _spelled(code: Sequence[Token], index: int) -> tuple[str, int] | None:
+    """Folds 0x616263, and char(97) or char(97, 98, 99)."""
+    token = code[index]
+    if token.text == "0" and index + 1 < len(code) and code[index + 1].start == token.end:
+        digits = code[index + 1].text
+        return ("HEX" if _HEX_TEXT.fullmatch(digits) else "N", 2) if _HEX.fullmatch(digits) else None
+    if token.word not in ("char", "chr", "nchar") or _word(code, index + 1) != "(":
+        return None
+    for count, at in enumerate(range(index + 2, len(code) - 1, 2), 1):
+        if code[at].text not in _LETTER_CODES:
+            break
+        if code[at + 1].word == ")":
+            return " , ".join(["CHAR"] * count), 2 * count + 2
+    return None
+
+
+def _is_literal(token: Token) -> bool:
+    return token.kind is Kind.STRING or token.kind is Kind.NUMBER
+
+
+def _content(token: Token) -> str:
+    if token.kind is Kind.NUMBER:
+        return token.text
+    return token.text[1 : -1 if token.closed else None]
+
+
+def _word(code: Sequence[Token], index: int) -> str:
+    return code[index].word if index < len(code) else ""

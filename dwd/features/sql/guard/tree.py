@@ -1,0 +1,92 @@
+"""Asks DuckDB's parser what a text means. It is the parser that will run the text, so the two cannot disagree.
+
+The connection is the guard's own. It is empty, reaches nothing, and gets the text only as the value of a parameter.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from functools import cache
+
+import duckdb
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Node
+
+MESSAGE_CHARACTERS_MAX = 200
+_SERIALIZE = "SELECT json_serialize_sql(?::VARCHAR, skip_null := true, skip_empty := true, skip_default := true)"
+
+
+def parse(text: str, position: Callable[[int], int]) -> Node:
+    """Returns the tree of one SELECT, and raises a DwError for any other text.
+
+    `position` turns a byte offset into the position that errors name.
+    """
+    try:
+        ((written,),) = _connection().execute(_SERIALIZE, [text]).fetchall()
+        answer = json.loads(written)
+    except (RecursionError, duckdb.OutOfMemoryException):
+        raise Failure.TOO_COMPLEX.error("the query is nested too deeply") from None
+    if answer.get("error"):
+        raise _refusal(answer, position)
+    if len(answer.get("statements", ())) != 1:
+        raise Failure.SEVERAL_STATEMENTS.error("the text does not hold exactly one statement")
+    tree: Node = answer["statements"][0]["node"]
+    return tree
+
+
+def nodes(tree: Node) -> Iterator[Node]:
+    """Yields a node and all below it, parents first."""
+    waiting = [tree]
+    while waiting:
+        node = waiting.pop()
+        yield node
+        waiting += [child for _, child in children(node)][::-1]
+
+
+def children(node: Node) -> Iterator[tuple[str, Node]]:
+    """Yields the nodes right below a node, each with the name of its field."""
+    for field, value in node.items():
+        if isinstance(value, dict):
+            yield field, value
+        elif isinstance(value, list):
+            yield from ((field, child) for child in _flat(value))
+
+
+def _flat(values: list[object]) -> Iterator[Node]:
+    for value in values:
+        if isinstance(value, dict):
+            yield value
+        elif isinstance(value, list):
+            yield from _flat(value)
+
+
+def _refusal(answer: Node, position: Callable[[int], int]) -> DwError:
+    message = str(answer.get("error_message", "")).partition("\n")[0][:MESSAGE_CHARACTERS_MAX]
+    if message.startswith("Only SELECT"):
+        # DuckDB runs a PIVOT without values as two statements, and the first makes a type.
+        hint = "only queries run here; a PIVOT must name its values: PIVOT t ON c IN ('a', 'b') USING sum(n)"
+        return Failure.NOT_SUPPORTED.error("the statement would have to write", hint=hint)
+    if message.startswith("Max expression depth"):
+        return Failure.TOO_COMPLEX.error("the query is nested too deeply")
+    if message.startswith("Mixing named"):
+        return Failure.MIXED_PARAMETERS.error("the text mixes styles of parameters")
+    return Failure.SYNTAX.error(message, position=position(int(answer["position"])) if "position" in answer else 0)
+
+
+@cache
+def _connection() -> duckdb.DuckDBPyConnection:
+    """Hazard: it must have no threads, because the process that opens it forks the workers."""
+    return duckdb.connect(
+        config={
+            "threads": 1,
+            "async_threads": 0,
+            "memory_limit": "128MiB",
+            "enable_external_access": False,
+            "autoinstall_known_extensions": False,
+            "autoload_known_extensions": False,
+            "lock_configuration": True,
+        }
+    )

@@ -1,0 +1,104 @@
+"""The interfaces of a query: between an API and the service, the service and the engine, the engine and the data."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.features.sql.core.answers import Part
+from dwd.features.sql.core.catalogue import Catalogue, File
+from dwd.features.sql.core.findings import InjectionFinding
+from dwd.features.sql.core.statements import Limits, Statement
+from dwd.meta.core.control.api_token_rows import TokenRole, TokenScope
+from dwd.meta.core.control.rows import Role
+from dwd.net.middleware.request import Request
+from dwd.objects.access.token_scopes import Need, require
+from dwd.objects.values import Caller
+
+Answer = AbstractAsyncContextManager[AsyncIterator[Part]]
+"""The parts of one answer. They are made no faster than they are taken. Leaving the context ends the query."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Requester:
+    """The sender of a query, as authenticated by the API."""
+
+    request: Request
+    """How they came. Each query, and each object or table that it reads, passes the seam as a request made from it."""
+    caller: Caller
+    """Who they are to the object API."""
+    role: Role | None
+    """The role of an operator or of an operator's token. It is None for a user."""
+    confirm: Callable[[], Awaitable[None]]
+    """Raises Unauthenticated once their key, token or certificate is no longer in force."""
+    scopes: tuple[TokenScope, ...] = ()
+    """Where a user's token reaches. Without any it reaches everywhere."""
+    accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
+    """A door that keeps the result collects here how to judge each access of the query again."""
+
+    def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        if self.accesses is not None:
+            self.accesses[name] = judge
+
+    def require(self, need: Need, bucket: str, start: str = "") -> None:
+        """Raises PermissionDenied unless their role and their token allow it for the keys that begin with `start`."""
+        require(TokenRole.READER if self.role is None else TokenRole(self.role), self.scopes, need, bucket, start)
+
+
+class Queries(Protocol):
+    """What doors call."""
+
+    def run(self, asker: Requester, statement: Statement) -> Answer:
+        """Runs a statement within the limits, and records it. Raises a DwError with a SQLSTATE, also after rows."""
+        ...
+
+
+class Files(Protocol):
+    """The objects that one query reads, with its asker's rights."""
+
+    async def find(self, pattern: str) -> tuple[File, ...]:
+        """Returns the objects that match. Raises NotFound if none does, and PermissionDenied."""
+        ...
+
+    async def read(self, path: str, offset: int, length: int) -> bytes:
+        """Returns a range of a file that `find` has returned. Raises PermissionDenied, and Conflict if it changed."""
+        ...
+
+
+class Tables(Protocol):
+    """The system tables that one query reads, with its asker's rights."""
+
+    def scan(self, request: bytes) -> AsyncIterator[bytes]:
+        """Returns pages of rows. The engine passes the request and the pages on unread."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sources:
+    """All that one query can reach."""
+
+    catalogue: Catalogue
+    files: Files
+    tables: Tables
+    charge: Callable[[int], None] = lambda _: None
+    """The engine tells it the size of each range and page at once, so a query that fails pays too. It may raise."""
+
+
+class Engine(Protocol):
+    """Runs statements in worker processes."""
+
+    def run(
+        self,
+        statement: Statement,
+        sources: Sources,
+        limits: Limits,
+        *,
+        judge: Callable[[tuple[InjectionFinding, ...]], None],
+    ) -> Answer:
+        """Runs a statement. No process ever runs a second one.
+
+        `judge` is told what the watch found, before anything is read. It raises to refuse the statement.
+        """
+        ...

@@ -1,0 +1,130 @@
+"""Reads the options of COPY TO STDOUT, both in brackets and in the older form without them.
+
+Source: PostgreSQL manual, "COPY".
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import CopyFormat, CopyOptions
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.postgres.core.parameters import BOOLEANS
+from dwd.features.sql.postgres.core.settings import accepted
+
+CHARACTERS_MAX = 4_096
+
+_ALLOWED = {
+    CopyFormat.BINARY: {"format", "encoding"},
+    CopyFormat.TEXT: {"format", "encoding", "delimiter", "null", "header"},
+    CopyFormat.CSV: {"format", "encoding", "delimiter", "null", "header", "quote", "escape", "force_quote"},
+}
+_ESCAPE = re.compile(r"''|\\(?:([0-7]{1,3})|(?:x([0-9a-fA-F]{1,2})|u(00[0-9a-fA-F]{2}))|(.))", re.DOTALL)
+_CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
+
+
+def copy_options(text: str) -> CopyOptions:
+    """Reads what follows STDOUT. Raises InvalidArgument."""
+    if len(text) > CHARACTERS_MAX:
+        raise _invalid(f"the options of COPY have at most {CHARACTERS_MAX:,} characters")
+    try:
+        given = _given(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
+        values = {name: each[0] for name, each in given.items()}
+        form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
+    except (LookupError, ValueError):
+        raise _invalid("the options of COPY cannot be read") from None
+    if surplus := given.keys() - _ALLOWED[form] - (set() if header else {"header"}):
+        raise _invalid(f"COPY in the format {form} has no option {min(surplus)[:64]!r}")
+    accepted("client_encoding", values.get("encoding", "utf8"))
+    csv, quote = form is CopyFormat.CSV, values.get("quote", '"')
+    options = CopyOptions(
+        format=form,
+        header=header,
+        delimiter=values.get("delimiter", "," if csv else "\t"),
+        null=values.get("null", "" if csv else "\\N"),
+        quote=quote,
+        escape=values.get("escape", quote),
+        force_quote=given.get("force_quote", ()),
+    )
+    _require_unambiguous(options)
+    return options
+
+
+def identifier_of(token: Token) -> str:
+    """Returns a name as PostgreSQL reads it: quotes keep its case."""
+    return token.text[1:-1].replace('""', '"') if token.kind is Kind.QUOTED else token.word
+
+
+def _given(left: deque[Token]) -> dict[str, tuple[str, ...]]:
+    """Raises LookupError and ValueError."""
+    _skip(left, "with")
+    if (bracketed := _skip(left, "(")) and left.pop().word != ")":
+        raise ValueError
+    given: dict[str, tuple[str, ...]] = {}
+    while left:
+        name = left.popleft().name
+        if name in {"csv", "binary"} and not bracketed:
+            name, values = "format", [name]
+        elif name == "force_quote" or (name == "force" and _skip(left, "quote")):
+            name, values = "force_quote", _columns(left)
+        elif name == "header" and not (bracketed and left and left[0].word != ","):
+            values = ["true"]
+        else:
+            _skip(left, "as")
+            values = [_value(left.popleft())]
+        if name in given or (bracketed and left and not _skip(left, ",")):
+            raise ValueError
+        given[name] = tuple(values)
+    return given
+
+
+def _columns(left: deque[Token]) -> list[str]:
+    bracketed, names = _skip(left, "("), [identifier_of(left.popleft())]
+    while names != ["*"] and _skip(left, ","):
+        names.append(identifier_of(left.popleft()))
+    if bracketed and not _skip(left, ")"):
+        raise ValueError
+    return names
+
+
+def _skip(left: deque[Token], word: str) -> bool:
+    if found := bool(left) and left[0].word == word:
+        left.popleft()
+    return found
+
+
+def _value(token: Token) -> str:
+    if not token.closed or token.kind is Kind.SIGN:
+        raise ValueError
+    if token.kind is not Kind.STRING:
+        return identifier_of(token) or token.text
+    if token.text[0] in "eE":
+        return _ESCAPE.sub(_unescaped, token.text[2:-1])
+    if token.text[0] != "'":
+        raise ValueError
+    return token.text[1:-1].replace("''", "'")
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    octal, short, long, other = found.groups("")
+    if octal or short or long:
+        return chr(int(octal, 8) if octal else int(short or long, 16))
+    return _CONTROLS.get(other, other) or "'"
+
+
+def _require_unambiguous(options: CopyOptions) -> None:
+    csv = options.format is CopyFormat.CSV
+    for sign in (options.delimiter, options.quote, options.escape):
+        if len(sign.encode()) != 1 or sign in "\r\n\0":
+            raise _invalid("DELIMITER, QUOTE and ESCAPE are each one ASCII character, and no line break")
+    if options.delimiter == options.quote if csv else re.match(r"[\\.a-z0-9]", options.delimiter):
+        raise _invalid("this DELIMITER has another meaning in the format")
+    if set(options.null) & {"\r", "\n", options.delimiter, options.quote if csv else ""}:
+        raise _invalid("the text for NULL holds a line break, the delimiter or the quote")
+
+
+def _invalid(message: str) -> DwError:
+    return Failure.INVALID_PARAMETER.error(message, hint="write them like: (FORMAT csv, HEADER, DELIMITER ';')")

@@ -1,0 +1,55 @@
+"""Answers FETCH and MOVE. A cursor is a named portal, and it only moves forward.
+
+Source: PostgreSQL manual, "DECLARE", "FETCH" and "MOVE".
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.postgres.core import backend
+from dwd.features.sql.postgres.core.commands import Command, Verb
+from dwd.features.sql.postgres.core.portals import Portal, Steps
+
+
+def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
+    """`portal` is that of the command itself. It is suspended after `rows_max` rows, unless that is 0."""
+    sends = command.verb is Verb.FETCH
+    skipped, count = _distance(command, cursor.position - portal.position)
+    if sends:
+        yield from cursor.use_formats(portal.binary, settings)
+        portal.prepared.require_promised((yield from cursor.start(settings)))
+    else:
+        yield from cursor.start(settings)
+    if not portal.position:
+        yield from cursor.take(skipped, send=False)
+    count -= portal.position
+    suspends = sends and 0 < rows_max < count
+    taken = yield from cursor.take(rows_max if suspends else count, send=sends)
+    portal.position += taken
+    if not (sends or count):
+        taken = int(cursor.position > 0 and not cursor.past_end)  # MOVE 0 tells whether the cursor is on a row
+    yield backend.SUSPENDED if suspends and taken == rows_max else backend.complete(command.verb, taken)
+
+
+def _distance(command: Command, position: int) -> tuple[int, int]:
+    """Returns how many rows to skip, and how many to take after them."""
+    skipped = 0
+    match (command.value or "next").replace("first", "absolute 1").split():
+        case ["next" | "forward"]:
+            count = 1
+        case ["all"] | ["forward", "all"]:
+            count = sys.maxsize
+        case ["absolute" | "relative" as origin, number]:
+            ahead = int(number) - (position if origin == "absolute" else 0)
+            skipped, count = max(ahead - 1, 0), min(ahead, 1)
+        case [number] | ["forward", number] if number[-1].isdigit():
+            count = int(number)
+        case _:
+            count = -1
+    # To fetch no rows means to fetch the current one again.
+    if count < 0 or (count == 0 and position and command.verb is Verb.FETCH):
+        raise Failure.NOT_SUPPORTED.error("a cursor only moves forward", hint="declare it again to read earlier rows")
+    return skipped, count

@@ -1,0 +1,283 @@
+"""The messages that a client sends, and the buffer that cuts them out of its bytes.
+
+    the first ones   [4 length][4 code or version][body]
+    all others       [1 type][4 length][body]
+
+Numbers are big-endian. A length counts itself, but not the type. Text is UTF-8 and ends with a zero byte.
+
+Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Formats".
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from dwd.base.errors import DwError
+from dwd.base.units import KIB, MIB
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import PARAMETERS_MAX
+
+OPENING_BYTES_MAX = 4 * KIB
+"""The largest message of a client that has not signed in."""
+MESSAGE_BYTES_MAX = MIB
+COLUMNS_MAX = 1664
+"""PostgreSQL has the same limit."""
+
+_CANCEL, _SSL, _GSS = 80877102, 80877103, 80877104
+_LENGTH, _SHORT, _SIGNED = struct.Struct("!I"), struct.Struct("!H"), struct.Struct("!i")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EncryptionRequest:
+    tls: bool
+    """Otherwise it asks for GSSAPI."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CancelRequest:
+    key: bytes = field(repr=False)
+    """The process id and the secret, as BackendKeyData gave them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Startup:
+    minor_version: int
+    parameters: Mapping[str, str]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Frame:
+    """A message whose body has not been looked at."""
+
+    kind: bytes
+    body: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Query:
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Parse:
+    name: str
+    text: str
+    oids: tuple[int, ...]
+    """The types of the first parameters. 0 leaves one open."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bind:
+    """In both lists of formats, no entry means text, and one entry counts for all."""
+
+    portal: str
+    statement: str
+    binary_values: tuple[bool, ...]
+    values: tuple[bytes | None, ...] = field(repr=False)
+    binary_columns: tuple[bool, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Describe:
+    is_portal: bool
+    name: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Execute:
+    portal: str
+    rows_max: int
+    """0 means all."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Close:
+    is_portal: bool
+    name: str
+
+
+Opening: TypeAlias = EncryptionRequest | CancelRequest | Startup
+Message: TypeAlias = Query | Parse | Bind | Describe | Execute | Close
+
+QUERY, SYNC, FLUSH, TERMINATE, PASSWORD, FUNCTION_CALL = b"Q", b"S", b"H", b"X", b"p", b"F"
+
+
+class Inbox:
+    """What a client has sent, and what was not taken yet. After an error no further message can be found in it."""
+
+    def __init__(self) -> None:
+        self._bytes = bytearray()
+
+    def __len__(self) -> int:
+        return len(self._bytes)
+
+    def add(self, data: bytes) -> None:
+        self._bytes += data
+
+    def opening(self) -> Opening | None:
+        """Takes one of the first messages, if it has come whole. Raises InvalidArgument."""
+        content = self._take(0, OPENING_BYTES_MAX)
+        return None if content is None else _opening(Cursor(content))
+
+    def frame(self, bytes_max: int) -> Frame | None:
+        """Takes the next message, if it has come whole. Raises InvalidArgument as soon as its length is known."""
+        kind = bytes(self._bytes[:1])
+        body = self._take(1, bytes_max)
+        return None if body is None else Frame(kind=kind, body=body)
+
+    def _take(self, at: int, bytes_max: int) -> bytes | None:
+        if len(self._bytes) < at + _LENGTH.size:
+            return None
+        (length,) = _LENGTH.unpack_from(self._bytes, at)
+        if not _LENGTH.size <= length <= bytes_max:
+            raise violation(f"a message has 4 to {bytes_max} bytes here, and this one claims {length}")
+        if len(self._bytes) < at + length:
+            return None
+        body = bytes(self._bytes[at + _LENGTH.size : at + length])
+        del self._bytes[: at + length]
+        return body
+
+
+class Cursor:
+    """Reads the fields of one body. Every method raises InvalidArgument."""
+
+    def __init__(self, body: bytes) -> None:
+        self._body, self._at = body, 0
+
+    def take(self, size: int) -> bytes:
+        if not 0 <= size <= len(self._body) - self._at:
+            raise violation("a message ends before its last field")
+        self._at += size
+        return self._body[self._at - size : self._at]
+
+    def number(self, layout: struct.Struct = _SIGNED) -> int:
+        return int(layout.unpack(self.take(layout.size))[0])
+
+    def text(self) -> str:
+        raw = self.take(self._body.find(b"\0", self._at) - self._at)
+        self._at += 1
+        return utf8(raw)
+
+    def value(self) -> bytes | None:
+        """Returns bytes that follow their length. The length -1 stands for NULL."""
+        size = self.number()
+        return None if size == -1 else self.take(size)
+
+    def count(self, most: int) -> range:
+        count = self.number(_SHORT)
+        if count > most:
+            raise Failure.TOO_LONG.error(f"a message lists {count} parameters or columns, and {most} are allowed")
+        return range(count)
+
+    def end(self) -> None:
+        if self._at != len(self._body):
+            raise violation("a message goes on after its last field")
+
+
+def is_known(frame: Frame) -> bool:
+    """Returns whether a client that has signed in may send this type of message."""
+    return frame.kind in _READERS or frame.kind in {SYNC, FLUSH, FUNCTION_CALL}
+
+
+def decode(frame: Frame) -> Message:
+    """Reads a message that has a body. Raises InvalidArgument."""
+    if frame.kind not in _READERS:
+        raise Failure.NOT_SUPPORTED.error("functions cannot be called by their number", hint="call them in a query")
+    cursor = Cursor(frame.body)
+    message = _READERS[frame.kind](cursor)
+    cursor.end()
+    return message
+
+
+def password(frame: Frame) -> str:
+    cursor = Cursor(frame.body)
+    word = cursor.text()
+    cursor.end()
+    return word
+
+
+def sasl_initial(frame: Frame) -> tuple[str, str]:
+    """Returns the mechanism that the client has chosen, and its first message."""
+    cursor = Cursor(frame.body)
+    mechanism, first = cursor.text(), cursor.value()
+    cursor.end()
+    return mechanism, utf8(first or b"")
+
+
+def spread(formats: tuple[bool, ...], count: int) -> tuple[bool, ...]:
+    """Returns one format for each of `count` parameters or columns. Raises InvalidArgument."""
+    if len(formats) <= 1:
+        return (formats or (False,)) * count
+    if len(formats) != count:
+        raise violation(f"Bind gives {len(formats)} formats for {count} parameters or columns")
+    return formats
+
+
+def utf8(raw: bytes) -> str:
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        raise Failure.INVALID_TEXT.error("the text is not valid UTF-8") from None
+
+
+def violation(message: str) -> DwError:
+    return Failure.PROTOCOL.error(message)
+
+
+def _opening(cursor: Cursor) -> Opening:
+    code = cursor.number(_LENGTH)
+    opening: Opening
+    if code in {_SSL, _GSS}:
+        opening = EncryptionRequest(tls=code == _SSL)
+    elif code == _CANCEL:
+        opening = CancelRequest(key=cursor.take(8))
+    else:
+        major, minor = divmod(code, 1 << 16)
+        if major != 3:
+            message = f"the client speaks version {major}.{minor} of the protocol"
+            raise Failure.NOT_SUPPORTED.error(message, hint="use a client that speaks version 3")
+        opening = Startup(minor_version=minor, parameters={name: cursor.text() for name in iter(cursor.text, "")})
+    cursor.end()
+    return opening
+
+
+def _parse(cursor: Cursor) -> Parse:
+    name, text = cursor.text(), cursor.text()
+    return Parse(name=name, text=text, oids=tuple(cursor.number(_LENGTH) for _ in cursor.count(PARAMETERS_MAX)))
+
+
+def _bind(cursor: Cursor) -> Bind:
+    return Bind(
+        portal=cursor.text(),
+        statement=cursor.text(),
+        binary_values=_formats(cursor, PARAMETERS_MAX),
+        values=tuple(cursor.value() for _ in cursor.count(PARAMETERS_MAX)),
+        binary_columns=_formats(cursor, COLUMNS_MAX),
+    )
+
+
+def _formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
+    codes = [cursor.number(_SHORT) for _ in cursor.count(most)]
+    if any(code > 1 for code in codes):
+        raise violation("a format is 0 for text or 1 for binary")
+    return tuple(map(bool, codes))
+
+
+def _is_portal(cursor: Cursor) -> bool:
+    kind = cursor.take(1)
+    if kind not in {b"S", b"P"}:
+        raise violation("Describe and Close name a statement (S) or a portal (P)")
+    return kind == b"P"
+
+
+_READERS: Mapping[bytes, Callable[[Cursor], Message]] = {
+    QUERY: lambda cursor: Query(text=cursor.text()),
+    b"P": _parse,
+    b"B": _bind,
+    b"D": lambda cursor: Describe(is_portal=_is_portal(cursor), name=cursor.text()),
+    b"E": lambda cursor: Execute(portal=cursor.text(), rows_max=max(cursor.number(), 0)),
+    b"C": lambda cursor: Close(is_portal=_is_portal(cursor), name=cursor.text()),
+}

@@ -1,0 +1,187 @@
+"""Turns the parameters of a Bind into values.
+
+A value that Python cannot hold exactly, such as an interval with months, stays text. The worker casts it.
+
+    binary numeric   [2 count][2 weight][2 sign][2 scale] count x [2 digit of base 10,000]
+    binary array     [4 dimensions][4 has NULL][4 element's oid] dimensions x [4 length][4 lower bound], then values
+
+Source: PostgreSQL manual, "Data Types" for the text forms; the send functions of each type for the binary ones.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+import struct
+from collections.abc import Callable, Mapping, Sequence
+from decimal import Decimal
+
+from dwd.base.errors import DwError
+from dwd.base.units import KIB, format_bytes
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Value
+from dwd.features.sql.core.typed_values import float_of
+from dwd.features.sql.postgres.core.frontend import Bind, Cursor, spread, utf8, violation
+from dwd.features.sql.postgres.core.types import BY_OID, NUMERIC_NEGATIVE, TEXT, PgType
+
+ELEMENTS_MAX, ARRAY_BYTES_MAX = 5_000, 256 * KIB
+"""This bounds all arrays of one Bind together, because they are read on the event loop."""
+NUMBER_CHARACTERS_MAX = 400
+BOOLEANS = {
+    **dict.fromkeys(("t", "true", "y", "yes", "on", "1"), True),
+    **dict.fromkeys(("f", "false", "n", "no", "off", "0"), False),
+}
+
+_EPOCH = dt.datetime(2000, 1, 1, tzinfo=dt.UTC)
+_NUMERIC_HEAD = struct.Struct("!HhHH")
+_NOT_NUMBERS = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
+_ELEMENT = re.compile(r'\s*+(?:"((?>[^"\\]++|\\.)*+)"\s*+|([^,"{}\\]++))(,|\Z)', re.DOTALL)
+
+
+def values_of(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
+    """Returns the values by their numbers. Raises InvalidArgument, which never repeats a value."""
+    if len(bind.values) < len(oids):
+        raise violation(f"Bind gives {len(bind.values)} parameters, and the statement has {len(oids)}")
+    values: dict[str, Value] = {}
+    room, array_bytes = ELEMENTS_MAX, 0
+    for index, (raw, binary) in enumerate(zip(bind.values, spread(bind.binary_values, len(bind.values)), strict=True)):
+        oid = oids[index] if index < len(oids) else 0
+        if binary and oid and oid not in BY_OID and raw is not None:
+            raise Failure.NOT_SUPPORTED.error(f"the type of ${index + 1} is not known here", hint="send it as text")
+        kind = BY_OID.get(oid, TEXT)
+        array_bytes += len(raw) if raw and kind.element else 0
+        if array_bytes > ARRAY_BYTES_MAX:
+            raise _too_many()
+        try:
+            value = None if raw is None else _binary(raw, kind, room) if binary else _text(utf8(raw), kind, room)
+        except (ValueError, KeyError, ArithmeticError, struct.error):
+            hint = "check the value; an array has one dimension"
+            raise Failure.CONVERSION.error(f"${index + 1} is not a valid {kind.spelled}", hint=hint) from None
+        room -= len(value) if isinstance(value, tuple) else 0
+        values[str(index + 1)] = value
+    return values
+
+
+def elements_of(text: str, room: int = ELEMENTS_MAX) -> list[str | None]:
+    """Reads an array of one dimension, such as {a,"b c",NULL}. Raises ValueError, and InvalidArgument if it is long."""
+    text = text.strip()
+    if not (text.startswith("{") and text.endswith("}")):
+        raise ValueError("an array stands in braces")
+    inside, at = text[1:-1].strip(), 0
+    elements: list[str | None] = []
+    while inside:
+        if (found := _ELEMENT.match(inside, at)) is None:
+            raise ValueError("an element of the array cannot be read")
+        if len(elements) == room:
+            raise _too_many()
+        quoted, bare, comma = found.groups()
+        if quoted is not None:
+            elements.append("\\".join(piece.replace("\\", "") for piece in quoted.split("\\\\")))
+        else:
+            elements.append(None if bare.strip().upper() == "NULL" else bare.strip())
+        if not comma:
+            break
+        at = found.end()
+    return elements
+
+
+def _text(text: str, kind: PgType, room: int) -> Value:
+    if kind.element is not None:
+        return tuple(None if one is None else _text(one, kind.element, 0) for one in elements_of(text, room))
+    if kind.category == "N" and len(text) > NUMBER_CHARACTERS_MAX:
+        raise ValueError("the number is too long")
+    return _FROM_TEXT.get(kind.name, str)(text)
+
+
+def _binary(raw: bytes, kind: PgType, room: int) -> Value:
+    if kind.element is None:
+        if kind.name not in _FROM_BINARY:
+            return utf8(raw)
+        if kind.size > 0 and len(raw) != kind.size:
+            raise ValueError("the value has the wrong size")
+        return _FROM_BINARY[kind.name](raw)
+    cursor = Cursor(raw)
+    dimensions, _, _ = cursor.number(), cursor.number(), cursor.number()
+    if dimensions not in {0, 1}:
+        raise ValueError("the array has several dimensions")
+    count, _ = (cursor.number(), cursor.number()) if dimensions else (0, 0)
+    if count > room:
+        raise _too_many()
+    elements = [cursor.value() for _ in range(count)]
+    cursor.end()
+    return tuple(None if one is None else _binary(one, kind.element, 0) for one in elements)
+
+
+def _too_many() -> DwError:
+    hint = "store a long list as an object, and join it with read()"
+    most = f"{ELEMENTS_MAX} elements and {format_bytes(ARRAY_BYTES_MAX)}"
+    return Failure.TOO_LONG.error(f"the arrays of one query hold at most {most}", hint=hint)
+
+
+def _bytea(text: str) -> bytes:
+    if text.startswith("\\x"):
+        return bytes.fromhex(text[2:])
+    if "\\" in text:
+        raise ValueError("only the hex form has escapes here")
+    return text.encode()
+
+
+def _numeric(raw: bytes) -> Decimal:
+    count, weight, sign, scale = _NUMERIC_HEAD.unpack_from(raw)
+    if sign in _NOT_NUMBERS:
+        return Decimal(_NOT_NUMBERS[sign])
+    if max(4 * count, 4 * abs(weight), scale) > NUMBER_CHARACTERS_MAX or sign not in {0, NUMERIC_NEGATIVE}:
+        raise ValueError("the number is too long")
+    digits = struct.unpack(f"!{count}H", raw[_NUMERIC_HEAD.size :])
+    if max(digits, default=0) > 9_999:
+        raise ValueError("a digit is too large")
+    whole, shift = int("0" + "%04d" * count % digits), 4 * (weight + 1 - count) + scale
+    scaled = whole * 10**shift if shift >= 0 else whole // 10**-shift
+    return Decimal(f"{'-' if sign else ''}{scaled}E-{scale}")
+
+
+def _integer(raw: bytes) -> int:
+    return int.from_bytes(raw, signed=True)
+
+
+def _moment(raw: bytes, unit: dt.timedelta, convert: Callable[[dt.datetime], Value]) -> Value:
+    """The largest and the smallest number stand for the infinities."""
+    count, largest = _integer(raw), (1 << 8 * len(raw) - 1) - 1
+    if count in {largest, -largest - 1}:
+        return "infinity" if count > 0 else "-infinity"
+    return convert(_EPOCH + count * unit)
+
+
+def _time(raw: bytes) -> str:
+    seconds, microseconds = divmod(int.from_bytes(raw), 1_000_000)
+    return f"{seconds // 3_600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}.{microseconds:06}"
+
+
+def _interval(raw: bytes) -> str:
+    microseconds, days, months = struct.unpack("!qii", raw)
+    return f"{months} months {days} days {microseconds} microseconds"
+
+
+_FROM_TEXT: Mapping[str, Callable[[str], Value]] = {
+    "bool": lambda text: BOOLEANS[text.strip().lower()],
+    "bytea": _bytea,
+    **dict.fromkeys(("int2", "int4", "int8", "oid"), int),
+    **dict.fromkeys(("float4", "float8"), float_of),
+    "numeric": Decimal,
+}
+_FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {
+    "bool": any,
+    "bytea": bytes,
+    **dict.fromkeys(("int2", "int4", "int8"), _integer),
+    "oid": int.from_bytes,
+    "float4": lambda raw: struct.unpack("!f", raw)[0],
+    "float8": lambda raw: struct.unpack("!d", raw)[0],
+    "numeric": _numeric,
+    "date": lambda raw: _moment(raw, dt.date.resolution, dt.datetime.date),
+    "time": _time,
+    "timestamp": lambda raw: _moment(raw, dt.datetime.resolution, lambda moment: moment.replace(tzinfo=None)),
+    "timestamptz": lambda raw: _moment(raw, dt.datetime.resolution, lambda moment: moment),
+    "interval": _interval,
+    "uuid": bytes.hex,
+    "jsonb": lambda raw: utf8(raw[1:]),
+}

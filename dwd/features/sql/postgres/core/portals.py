@@ -1,0 +1,269 @@
+"""Prepared statements, and portals: statements with their values, whose rows a client takes in one go or in pieces.
+
+The code that needs a query's answer is written as generators. They yield what the connection must do for them.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TypeAlias, TypeVar
+
+from dwd.base.errors import DwError
+from dwd.base.units import KIB
+from dwd.features.sql.core.answers import Batch, Column, Head, Part, Summary
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import CopyFormat, CopyOptions, Dialect, Encoding, Mode, Statement, Value
+from dwd.features.sql.postgres.core import backend
+from dwd.features.sql.postgres.core.commands import UNLOCK_FUNCTION, Command, Verb
+from dwd.features.sql.postgres.core.frontend import COLUMNS_MAX, spread
+from dwd.features.sql.postgres.core.settings import DEFAULTS, SETTINGS, timeout_seconds
+from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
+
+ROWS_COUNTED_MAX = 5_000
+"""Rows are counted on the event loop, so a large batch is cut in several steps."""
+READ_AHEAD_BYTES = 256 * KIB
+"""A cursor reads so much when it is declared. A smaller result then holds no slot, and has no deadline."""
+COMMITTED, INNERMOST = -1, sys.maxsize
+"""The depth of a cursor that has outlived its transaction, and that of a portal which any error closes."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Run:
+    """One run of a statement. To yield it asks for its next part, and the first time that starts it.
+
+    The connection sends the part into the generator, or throws the query's error into it.
+    """
+
+    statement: Statement
+
+
+@dataclass(frozen=True, slots=True)
+class Stop:
+    """Ends a run, whether it is complete or not."""
+
+    run: Run
+
+
+T = TypeVar("T")
+Steps: TypeAlias = Generator[bytes | Run | Stop, Part | None, T]
+"""Bytes are for the client."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Prepared:
+    text: str
+    command: Command | None
+    """It is None for a query and for COPY. For COPY and DECLARE, `text` is the query inside."""
+    copy: CopyOptions | None = None
+    following: str = ""
+    oids: tuple[int, ...] = ()
+    promised: tuple[int, ...] | None = None
+    """The types of the columns, as the client was last told them. It may decode later results by these."""
+    size: int = 0
+
+    def describe(self, settings: Mapping[str, str]) -> Steps[None]:
+        """Tells the parameters and the columns. The engine runs nothing for it."""
+        if self.command is not None and not self.text:
+            head = Head(columns=_shown_columns(self.command))
+        else:
+            run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
+            head = yield from _head_of(run)
+            while not isinstance((yield run), Summary):
+                pass
+            yield Stop(run)
+        given = self.oids + (0,) * (len(head.parameters) - len(self.oids))
+        # A parameter without a type becomes text, which is as open as a literal.
+        inferred = {parameter.name: BY_NAME.get(parameter.type, TEXT) for parameter in head.parameters}
+        self.oids = tuple(oid or inferred.get(str(number), TEXT).oid for number, oid in enumerate(given, 1))
+        yield backend.parameter_description(self.oids)
+        yield backend.NO_DATA if self.copy or (self.command and self.text) else self.promise(head.columns, ())
+
+    def promise(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
+        """Returns the description of the columns, and remembers it."""
+        description = backend.row_description(columns, spread(binary, len(columns))) if columns else backend.NO_DATA
+        self.promised = _oids(columns)
+        return description
+
+    def require_promised(self, columns: Sequence[Column]) -> None:
+        if self.promised not in {None, _oids(columns)}:
+            message = "the types of the result differ from those that were described"
+            hint = "prepare the statement again, and cast open parameters and the columns that come from read($1)"
+            raise Failure.NOT_SUPPORTED.error(message, hint=hint)
+
+    def statement(
+        self, settings: Mapping[str, str], mode: Mode, values: Mapping[str, Value], binary: tuple[bool, ...]
+    ) -> Statement:
+        return Statement(
+            text=self.text,
+            parameters=values,
+            dialect=Dialect.POSTGRES,
+            mode=mode,
+            encoding=Encoding.POSTGRES,
+            binary_columns=binary,
+            parameter_oids=self.oids,
+            settings={name: value for name, value in settings.items() if value != DEFAULTS[name]},
+            copy=self.copy,
+            following=self.following,
+            timeout_seconds=timeout_seconds(settings),
+        )
+
+
+@dataclass(slots=True, kw_only=True)
+class Portal:
+    """Its query starts at the first Describe or Execute, and runs once for both."""
+
+    prepared: Prepared
+    values: Mapping[str, Value] = field(default_factory=dict, repr=False)
+    binary: tuple[bool, ...] = ()
+    size: int = 0
+    cursors: tuple[str, ...] = ()
+    """The names of the cursors that were open when it was made."""
+    position: int = 0
+    """So many rows were taken."""
+    past_end: bool = False
+    hold: bool = False
+    """It is a cursor WITH HOLD."""
+    depth: int = INNERMOST
+    """A cursor is closed by a rollback that leaves at most so many savepoints."""
+    _settings: Mapping[str, str] = field(default_factory=dict)
+    """The session's settings when the query started."""
+    _columns: tuple[Column, ...] | None = None
+    _run: Run | None = None
+    _rows: bytes = b""
+    _at: int = 0
+    _left: int = 0
+    """So many rows stand in `_rows` from `_at` on."""
+
+    def describe(self, settings: Mapping[str, str]) -> Steps[bytes]:
+        """Returns RowDescription or NoData."""
+        if self.prepared.copy:
+            return backend.NO_DATA
+        return self.prepared.promise((yield from self.start(settings)), self.binary)
+
+    def send_rows(self, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
+        """Sends all rows, or `rows_max` of them if that is not 0."""
+        columns = yield from self.start(settings)
+        if self.prepared.copy:
+            yield from self._copy(len(columns), self.prepared.copy)
+            return
+        spread(self.binary, len(columns))
+        self.prepared.require_promised(columns)
+        sent, command = (yield from self.take(rows_max or sys.maxsize, send=True)), self.prepared.command
+        if rows_max and sent == rows_max:
+            yield backend.SUSPENDED
+        else:
+            yield backend.complete("SELECT", sent) if command is None else backend.complete(command.verb)
+
+    def take(self, rows_max: int, *, send: bool) -> Steps[int]:
+        """Sends or skips the next rows of a portal that has started, and returns their number."""
+        taken = 0
+        while taken < rows_max and (yield from self._has_rows()):
+            count, end = self._left, len(self._rows)
+            if taken + count > rows_max:
+                count = min(rows_max - taken, ROWS_COUNTED_MAX)
+                end = backend.end_of_rows(self._rows, self._at, count)
+            yield self._rows[self._at : end] if send else b""
+            self._at, self._left, taken = end, self._left - count, taken + count
+        self.position, self.past_end = self.position + taken, self.past_end or taken < rows_max
+        return taken
+
+    def read_ahead(self, settings: Mapping[str, str]) -> Steps[None]:
+        yield from self.start(settings)
+        while len(self._rows) < READ_AHEAD_BYTES and (batch := (yield from self._next_batch())):
+            self._rows, self._left = self._rows + batch.data, self._left + batch.rows
+
+    def use_formats(self, binary: tuple[bool, ...], settings: Mapping[str, str]) -> Steps[None]:
+        """The worker encodes the rows, so the query starts again if the first FETCH asks for other formats."""
+        count = len((yield from self.start(settings)))
+        if spread(binary, count) == spread(self.binary, count):
+            return
+        if self.position:
+            hint = "fetch all rows of a cursor as text, or all as binary"
+            raise Failure.NOT_SUPPORTED.error("the format cannot change once a cursor has moved", hint=hint)
+        yield from self.close()
+        depth, self.depth = self.depth, INNERMOST
+        self.binary, self._columns = binary, None
+        yield from self.read_ahead(self._settings)
+        self.depth = depth
+
+    def close(self) -> Steps[None]:
+        run, self._run, self._rows, self._left = self._run, None, b"", 0
+        if run is not None:
+            yield Stop(run)
+
+    def start(self, settings: Mapping[str, str]) -> Steps[tuple[Column, ...]]:
+        """Starts the query unless it has started, and returns its columns."""
+        if self._columns is not None:
+            return self._columns
+        if (command := self.prepared.command) is None:
+            statement = self.prepared.statement(settings, Mode.RUN, self.values, self.binary)
+            self._run, self._settings = Run(replace(statement, cursors=self.cursors)), settings
+            self._columns = (yield from _head_of(self._run)).columns
+        else:
+            rows = _shown_rows(command, settings)
+            self._columns, self._rows, self._left = _shown_columns(command), b"".join(rows), len(rows)
+        return self._columns
+
+    def _copy(self, columns: int, options: CopyOptions) -> Steps[None]:
+        yield backend.copy_out(columns, binary=options.format is CopyFormat.BINARY)
+        sent = 0
+        while batch := (yield from self._next_batch()):
+            yield batch.data
+            sent += batch.rows
+        yield backend.COPY_DONE + backend.complete("COPY", sent)
+
+    def _has_rows(self) -> Steps[bool]:
+        while not self._left:
+            batch = yield from self._next_batch()
+            self._rows, self._at, self._left = (batch.data, 0, batch.rows) if batch else (b"", 0, 0)
+            if batch is None:
+                return False
+        return True
+
+    def _next_batch(self) -> Steps[Batch | None]:
+        while (run := self._run) is not None:
+            try:
+                part = yield run
+            except DwError:
+                self.depth = INNERMOST
+                raise
+            if isinstance(part, Batch):
+                return part
+            if isinstance(part, Summary):
+                self._run = None
+                yield Stop(run)
+        return None
+
+
+def _head_of(run: Run) -> Steps[Head]:
+    while not isinstance(part := (yield run), Head):
+        pass
+    if len(part.columns) > COLUMNS_MAX:
+        yield Stop(run)
+        raise Failure.TOO_LONG.error(f"a result has at most {COLUMNS_MAX} columns here", hint="select fewer")
+    return part
+
+
+def _oids(columns: Sequence[Column]) -> tuple[int, ...]:
+    return tuple(type_of(column.type).oid for column in columns)
+
+
+def _shown_columns(command: Command) -> tuple[Column, ...]:
+    if command.verb is Verb.UNLOCK:
+        return (Column(name=UNLOCK_FUNCTION, type=TEXT.duckdb),)
+    if command.verb is not Verb.SHOW:
+        return ()
+    names = (SETTINGS[command.name].name,) if command.name else ("name", "setting", "description")
+    return tuple(Column(name=name, type=TEXT.duckdb) for name in names)
+
+
+def _shown_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
+    if command.verb is Verb.UNLOCK:
+        return [backend.text_row([""])]
+    if command.verb is not Verb.SHOW:
+        return []
+    if command.name:
+        return [backend.text_row([settings[command.name]])]
+    return [backend.text_row([one.name, settings[name], one.description]) for name, one in SETTINGS.items()]

@@ -1,0 +1,346 @@
+"""The state machine of a client that has signed in: simple and extended queries, pipelines and transactions.
+
+Invariants: each Query and each Sync that is not skipped gets exactly one ReadyForQuery. After an error in the extended
+protocol, nothing is done up to the next Sync. Only a cursor WITH HOLD outlives its transaction.
+Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Flow".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import assert_never
+
+from dwd.base.errors import DwError, Unauthenticated
+from dwd.base.units import MIB, format_bytes
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.postgres.core import backend, frontend
+from dwd.features.sql.postgres.core.commands import Command, Verb
+from dwd.features.sql.postgres.core.cursors import fetch
+from dwd.features.sql.postgres.core.frontend import Bind, Close, Describe, Execute, Frame, Message, Parse, Query
+from dwd.features.sql.postgres.core.parameters import values_of
+from dwd.features.sql.postgres.core.portals import COMMITTED, INNERMOST, Portal, Prepared, Steps
+from dwd.features.sql.postgres.core.settings import PURPOSE, SETTINGS
+from dwd.features.sql.postgres.core.splitter import statement_at
+from dwd.features.sql.postgres.core.transaction import Status, Transaction
+
+STATEMENTS_MAX = 512
+PORTALS_MAX = 16
+QUERIES_A_TEXT_MAX = 256
+KEPT_BYTES_MAX = 4 * MIB
+"""The messages that made a session's statements and portals have at most so many bytes together."""
+
+
+class Session:
+    """Give it one frame at a time, and follow the steps of each to their end."""
+
+    def __init__(self, settings: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
+        """`time_zones` holds the names that SET TIME ZONE takes beside UTC, by their lower case."""
+        self._transaction = Transaction(settings, time_zones)
+        self._statements: dict[str, Prepared] = {}
+        self._portals: dict[str, Portal] = {}
+        self._reported: dict[str, str] = {}
+        self._skipping = False
+
+    def ready(self) -> bytes:
+        """Returns ReadyForQuery, and before it the settings that the client must hear of."""
+        now = {one.name: self._transaction.settings[name] for name, one in SETTINGS.items() if one.reported}
+        news = [
+            backend.parameter_status(name, value) for name, value in now.items() if self._reported.get(name) != value
+        ]
+        self._reported = now
+        return b"".join(news) + backend.ready(self._transaction.status.value)
+
+    def receive(self, frame: Frame) -> Steps[None]:
+        """Answers one message. Raises a DwError only where the connection must end."""
+        if not frontend.is_known(frame):
+            raise frontend.violation(f"a message of the type {frame.kind.hex()} is not expected here")
+        if frame.kind == frontend.SYNC:
+            self._skipping = False
+            yield from self._sync()
+        elif frame.kind != frontend.FLUSH and not self._skipping:
+            simple = frame.kind in {frontend.QUERY, frontend.FUNCTION_CALL}
+            try:
+                yield from self._answer(frontend.decode(frame), len(frame.body))
+            except Unauthenticated:
+                raise
+            except DwError as error:
+                self._skipping = not simple
+                self._transaction.fail()
+                yield from self._end_portals(commit=False)
+                yield backend.error(error)
+            if simple:
+                yield from self._sync()
+
+    def _sync(self) -> Steps[None]:
+        self._transaction.settle()
+        if self._transaction.status is Status.IDLE:
+            yield from self._end_portals(commit=True)
+        yield self.ready()
+
+    def _answer(self, message: Message, size: int) -> Steps[None]:
+        match message:
+            case Query():
+                yield from self._query(message.text, size)
+            case Parse():
+                yield from self._parse(message, size)
+            case Bind():
+                yield from self._bind(message, size)
+            case Describe() if message.is_portal:
+                yield (yield from self._describe_portal(self._portal(message.name)))
+            case Describe():
+                yield from self._describe_statement(self._statement(message.name))
+            case Execute():
+                yield from self._execute(self._portal(message.portal), message.rows_max)
+            case Close():
+                if message.is_portal:
+                    yield from self._close_portal(message.name)
+                else:
+                    self._statements.pop(message.name, None)
+                yield backend.CLOSED
+            case _:
+                assert_never(message)
+
+    def _query(self, text: str, size: int) -> Steps[None]:
+        """Answers the statements of a text in turn, up to the first that fails."""
+        self._statements.pop("", None)
+        start, queries, purpose = 0, 0, ""
+        while True:
+            prepared, end = yield from statement_at(text, start)
+            if start and prepared.command == Command(verb=Verb.EMPTY):
+                break
+            self._require_usable(prepared.command)
+            if queries:
+                self._require_purpose(prepared, purpose, start + 1)
+            else:
+                purpose = self._transaction.settings[PURPOSE]
+            queries += bool(prepared.text)
+            if queries > QUERIES_A_TEXT_MAX:
+                message = f"a text holds at most {QUERIES_A_TEXT_MAX} queries"
+                raise Failure.TOO_LONG.error(message, hint="send the rest as another text", position=start + 1)
+            prepared.size = size
+            yield from self._close_portal("")
+            cursor = self._fetched_by(prepared)
+            portal = Portal(prepared=prepared, binary=cursor.binary if cursor else (), cursors=self._cursors())
+            self._portals[""] = portal
+            if (description := (yield from self._describe_portal(portal))) != backend.NO_DATA:
+                yield description
+            yield from self._execute(portal, 0, in_script=start > 0 or end < len(text))
+            if (start := end) == len(text):
+                break
+        yield from self._close_portal("")
+
+    def _parse(self, message: Parse, size: int) -> Steps[None]:
+        if not message.name:
+            self._statements.pop("", None)
+        prepared, end = yield from statement_at(message.text, 0)
+        if end < len(message.text) and prepared.text:
+            # The guard refuses and records it.
+            prepared, end = Prepared(text=message.text, command=None), len(message.text)
+        if end < len(message.text):
+            raise Failure.SEVERAL_STATEMENTS.error("a prepared statement is one statement", position=end + 1)
+        self._require_usable(prepared.command)
+        if message.name in self._statements:
+            raise Failure.DUPLICATE_STATEMENT.error(f"the statement {message.name[:64]!r} is prepared already")
+        self._require_room(len(self._statements), STATEMENTS_MAX, "prepared statements", size)
+        self._statements[message.name] = replace(prepared, oids=message.oids, size=size)
+        yield backend.PARSED
+
+    def _bind(self, message: Bind, size: int) -> Steps[None]:
+        prepared = self._statement(message.statement)
+        if not message.portal:
+            yield from self._close_portal("")
+        elif message.portal in self._portals:
+            raise Failure.DUPLICATE_PORTAL.error(f"the portal {message.portal[:64]!r} is open already")
+        self._require_room(len(self._portals), PORTALS_MAX, "portals", size)
+        values = values_of(message, prepared.oids)
+        self._portals[message.portal] = Portal(
+            prepared=prepared, values=values, binary=message.binary_columns, size=size, cursors=self._cursors()
+        )
+        yield backend.BOUND
+
+    def _describe_statement(self, prepared: Prepared) -> Steps[None]:
+        if cursor := self._fetched_by(prepared):
+            columns = yield from cursor.start(self._transaction.settings)
+            yield backend.parameter_description(prepared.oids) + prepared.promise(columns, ())
+        else:
+            yield from prepared.describe(self._transaction.settings)
+
+    def _describe_portal(self, portal: Portal) -> Steps[bytes]:
+        if cursor := self._fetched_by(portal.prepared):
+            return portal.prepared.promise((yield from cursor.start(self._transaction.settings)), portal.binary)
+        return (yield from portal.describe(self._transaction.settings))
+
+    def _execute(self, portal: Portal, rows_max: int, *, in_script: bool = False) -> Steps[None]:
+        command, settings = portal.prepared.command, self._transaction.settings
+        if command is None or command.verb in {Verb.SHOW, Verb.UNLOCK}:
+            yield from portal.send_rows(settings, rows_max)
+        elif command.verb in {Verb.FETCH, Verb.MOVE}:
+            yield from fetch(command, portal, self._cursor(command.name), settings, rows_max)
+        elif command.verb is Verb.DECLARE:
+            if self._transaction.status is Status.IDLE and not (command.hold or in_script):
+                hint = "send BEGIN first, or declare it WITH HOLD"
+                raise Failure.NO_TRANSACTION.error("a cursor exists only inside a transaction", hint=hint)
+            yield from self._declare(command, portal)
+        elif command.verb is Verb.EMPTY:
+            yield backend.EMPTY_QUERY
+        else:
+            yield backend.complete((yield from self._obey(command)))
+
+    def _declare(self, command: Command, portal: Portal) -> Steps[None]:
+        if command.name in self._portals:
+            raise Failure.DUPLICATE_PORTAL.error(f"the cursor {command.name[:64]!r} is open already")
+        self._require_room(len(self._portals), PORTALS_MAX, "portals", portal.size + portal.prepared.size)
+        cursor = self._portals[command.name] = Portal(
+            prepared=replace(portal.prepared, command=None, promised=None),
+            values=portal.values,
+            binary=(command.binary,),
+            size=portal.size,
+            cursors=portal.cursors,
+            hold=command.hold,
+        )
+        yield from cursor.read_ahead(self._transaction.settings)
+        cursor.depth = self._transaction.depth
+        yield backend.complete(command.verb)
+
+    def _obey(self, command: Command) -> Steps[str]:
+        """Returns the tag of the answer."""
+        transaction, verb, name = self._transaction, command.verb, command.name
+        match verb:
+            case Verb.BEGIN:
+                transaction.set("transaction_isolation", command.value)
+                if transaction.status is Status.OPEN:
+                    yield backend.warning(Failure.IN_TRANSACTION.error("a transaction has begun already"))
+                transaction.status = Status.OPEN
+            case Verb.ROLLBACK if name:
+                yield from self._roll_back_to(name)
+            case Verb.COMMIT | Verb.ROLLBACK:
+                return (yield from self._end(command))
+            case Verb.SAVEPOINT:
+                transaction.save(name)
+            case Verb.RELEASE:
+                self._release(name)
+            case _ if verb is Verb.UNLISTEN or (verb in {Verb.SET, Verb.RESET} and name == "session authorization"):
+                pass  # a session listens to nothing, and never changes its user
+            case Verb.SET | Verb.RESET if name:
+                transaction.set(name, command.value, local=command.local)
+            case Verb.SET | Verb.RESET:
+                transaction.reset_all()
+            case _:
+                return (yield from self._forget(command))
+        return verb
+
+    def _roll_back_to(self, savepoint: str) -> Steps[None]:
+        self._transaction.roll_back_to(savepoint)
+        for name, portal in list(self._portals.items()):
+            if self._transaction.depth <= portal.depth < INNERMOST:
+                yield from self._close_portal(name)
+
+    def _release(self, savepoint: str) -> None:
+        self._transaction.release(savepoint)
+        for portal in self._portals.values():
+            if self._transaction.depth < portal.depth < INNERMOST:
+                portal.depth = self._transaction.depth
+
+    def _end(self, command: Command) -> Steps[str]:
+        transaction = self._transaction
+        before = transaction.status
+        if before is Status.IDLE:
+            yield backend.warning(Failure.NO_TRANSACTION.error("no transaction has begun"))
+        verb = Verb.ROLLBACK if before is Status.FAILED else command.verb
+        transaction.end(commit=verb is Verb.COMMIT)
+        yield from self._end_portals(commit=verb is Verb.COMMIT)
+        if command.chain and before is not Status.IDLE:
+            transaction.status = Status.OPEN
+        return verb
+
+    def _forget(self, command: Command) -> Steps[str]:
+        """Answers DEALLOCATE, CLOSE and DISCARD. A session has no plans, sequences or temporary tables to discard."""
+        verb, name = command.verb, command.name
+        if verb is Verb.DEALLOCATE and name:
+            self._statement(name)
+            del self._statements[name]
+        elif verb is Verb.DEALLOCATE:
+            self._statements.clear()
+        elif verb is Verb.CLOSE and name:
+            self._portal(name)
+            yield from self._close_portal(name)
+        elif verb is Verb.CLOSE:
+            yield from self._close_portals()
+        elif command.value == "all":
+            if self._transaction.status is not Status.IDLE:
+                raise Failure.IN_TRANSACTION.error("DISCARD ALL cannot run inside a transaction")
+            self._statements.clear()
+            self._transaction.reset_all()
+            yield from self._close_portals()
+        return verb if name else f"{verb} {(command.value or 'all').upper()}"
+
+    def _statement(self, name: str) -> Prepared:
+        if name not in self._statements:
+            raise Failure.NO_SUCH_STATEMENT.error(f"no statement {name[:64]!r} is prepared")
+        self._require_usable(self._statements[name].command)
+        return self._statements[name]
+
+    def _portal(self, name: str) -> Portal:
+        if name not in self._portals:
+            raise Failure.NO_SUCH_PORTAL.error(f"no portal {name[:64]!r} is open")
+        self._require_usable(self._portals[name].prepared.command)
+        return self._portals[name]
+
+    def _cursor(self, name: str) -> Portal:
+        portal = self._portal(name)
+        if portal.prepared.command or portal.prepared.copy:
+            raise Failure.NO_SUCH_PORTAL.error(f"the portal {name[:64]!r} is no cursor", hint="DECLARE makes one")
+        return portal
+
+    def _cursors(self) -> tuple[str, ...]:
+        return tuple(filter(None, self._portals))
+
+    def _fetched_by(self, prepared: Prepared) -> Portal | None:
+        command = prepared.command
+        return self._cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
+
+    def _require_usable(self, command: Command | None) -> None:
+        mends = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
+        if self._transaction.status is Status.FAILED and not mends:
+            raise Failure.TRANSACTION_FAILED.error("a statement of this transaction has failed")
+
+    def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
+        """A statement behind a query may come from a pasted value, so it can only keep or clear the query's purpose."""
+        match prepared.command:
+            case None | Command(verb=Verb.DECLARE):
+                wanted = self._transaction.settings[PURPOSE]
+            case Command(verb=Verb.SET | Verb.RESET, name=name, value=value) if name in {"", PURPOSE}:
+                wanted = value if name and value is not None else self._transaction.initial[PURPOSE]
+            case Command(verb=Verb.DISCARD, value="all"):
+                wanted = self._transaction.initial[PURPOSE]
+            case _:
+                return
+        if wanted not in {"", purpose}:
+            message = f"{PURPOSE} cannot change after a query in the same text"
+            raise Failure.FIXED_SETTING.error(message, hint="set it at the start of another text", position=position)
+
+    def _require_room(self, count: int, most: int, what: str, size: int) -> None:
+        # A portal keeps its statement, also after that was closed.
+        statements = {
+            id(one): one for one in (*self._statements.values(), *(p.prepared for p in self._portals.values()))
+        }
+        kept = sum(one.size for one in statements.values()) + sum(one.size for one in self._portals.values())
+        if count >= most or kept + size > KEPT_BYTES_MAX:
+            message = f"a session keeps at most {most} {what}, and {format_bytes(KEPT_BYTES_MAX)} of text and values"
+            raise Failure.TOO_LONG.error(message, hint="close those that are no longer needed")
+
+    def _close_portal(self, name: str) -> Steps[None]:
+        if name in self._portals:
+            yield from self._portals.pop(name).close()
+
+    def _end_portals(self, *, commit: bool) -> Steps[None]:
+        for name, portal in list(self._portals.items()):
+            if commit and portal.hold:
+                portal.depth = COMMITTED
+            if portal.depth >= self._transaction.depth:
+                yield from self._close_portal(name)
+
+    def _close_portals(self) -> Steps[None]:
+        for name in list(self._portals):
+            yield from self._close_portal(name)

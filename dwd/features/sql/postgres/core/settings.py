@@ -1,0 +1,141 @@
+"""The settings of a session. A value is accepted only if the door then behaves as it says."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.version import VERSION
+from dwd.features.sql.core.errors import Failure
+
+DATABASE, SCHEMA = "dwd", "public"
+PURPOSE = "dwd.purpose"
+INFER_TYPES = "dwd.infer_parameter_types"
+SERVER_VERSION = f"15.0 (dwd {VERSION})"
+"""Clients choose their queries of the catalogue by the number."""
+VALUE_CHARACTERS_MAX = 256
+
+_ON, _OFF = "on|true|yes|1", "off|false|no|0"
+_DURATION = re.compile(r"(\d{1,9}) ?(ms|s|min|h|d|)")
+_SECONDS = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3_600, "d": 86_400}
+_OPTION = re.compile(r"\s*(?:-c\s*|--)([\w.-]+)=((?:[^\s\\]|\\.)*)\s*")
+_OPTIONS = re.compile(rf"(?>{_OPTION.pattern})*+\s*")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SessionSetting:
+    name: str
+    default: str
+    description: str
+    accepts: str = ""
+    """A regular expression for the values that SET takes, in any case. Without one the setting cannot be set."""
+    constant: bool = False
+    """All accepted values mean the same as the default, which stays."""
+    reported: bool = False
+    """The client is told the value at the start, and of each change."""
+
+
+def _fact(name: str, value: str, description: str, accepts: str = "", *, reported: bool = False) -> SessionSetting:
+    return SessionSetting(
+        name=name, default=value, description=description, accepts=accepts, constant=True, reported=reported
+    )
+
+
+def _choice(name: str, default: str, description: str, accepts: str, *, reported: bool = False) -> SessionSetting:
+    return SessionSetting(name=name, default=default, description=description, accepts=accepts, reported=reported)
+
+
+_ALL = (
+    _choice("application_name", "", "The name that the client gives itself.", ".*", reported=True),
+    _fact("bytea_output", "hex", "Bytes are written in hex.", "hex"),
+    _fact("client_encoding", "UTF8", "Text is sent as UTF8.", "'?utf-?8'?|unicode|sql_ascii", reported=True),
+    _choice("client_min_messages", "notice", "It has no effect.", r"debug\d?|log|notice|warning|error"),
+    _fact("DateStyle", "ISO, MDY", "Dates are written as ISO 8601 says.", r"iso(, ?(mdy|dmy|ymd))?", reported=True),
+    _fact("default_table_access_method", "heap", "It has no effect."),
+    _fact("default_transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
+    _fact("default_transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}", reported=True),
+    _choice(INFER_TYPES, "on", "If it is off, parameters without a type are described as text.", f"{_ON}|{_OFF}"),
+    _choice(PURPOSE, "", "Why protected data is read: a word such as treatment.", r"[\w-]*"),
+    _choice("extra_float_digits", "1", "Floats are always written exactly.", r"-?\d{1,2}"),
+    _fact("in_hot_standby", "off", "Every node answers alike.", reported=True),
+    _fact("integer_datetimes", "on", "Binary times are integers.", reported=True),
+    _fact("IntervalStyle", "postgres", "Intervals are written in the style postgres.", "postgres", reported=True),
+    _fact("is_superuser", "off", "Nobody is a superuser here.", reported=True),
+    _fact("jit", "off", "No query is compiled to machine code.", _OFF),
+    _fact("lc_collate", "C", "Text is sorted by its bytes."),
+    _choice("lock_timeout", "0", "No query waits for a lock.", _DURATION.pattern),
+    _fact("max_identifier_length", "255", "A name has at most so many characters."),
+    _fact("max_index_keys", "32", "There are no indexes."),
+    _fact("search_path", SCHEMA, "All tables are in the schema public.", rf".*\b{SCHEMA}\b.*"),
+    _fact("server_encoding", "UTF8", "Text is kept as UTF8.", reported=True),
+    _fact("server_version", SERVER_VERSION, "The version of PostgreSQL whose catalogue is shown.", reported=True),
+    _fact("server_version_num", "150000", "The same version as a number."),
+    _fact("standard_conforming_strings", "on", "A backslash in a string is a backslash.", _ON, reported=True),
+    _choice("statement_timeout", "0", "A time such as 5s. It only shortens the cluster's limit.", _DURATION.pattern),
+    _fact(
+        "TimeZone",
+        "UTC",
+        "The zone in which times are shown and read: UTC, or a name such as Europe/Berlin.",
+        r"(etc/)?(utc|gmt)|\+?0+(:00)?",
+        reported=True,
+    ),
+    _fact("transaction_isolation", "read committed", "Each query sees its own moment.", "read (un)?committed"),
+    _fact("transaction_read_only", "on", "Queries only read.", f"{_ON}|{_OFF}"),
+)
+SETTINGS = {setting.name.lower(): setting for setting in _ALL}
+"""By name in lower case, as are all mappings of settings."""
+DEFAULTS: Mapping[str, str] = {name: setting.default for name, setting in SETTINGS.items()}
+
+
+def known(name: str) -> SessionSetting:
+    """Raises NotFound."""
+    if name not in SETTINGS:
+        raise Failure.NO_SUCH_SETTING.error(f"a session has no setting {name[:64]!r}")
+    return SETTINGS[name]
+
+
+def accepted(name: str, value: str) -> str:
+    """Returns what the setting is once it was set to this value. Raises NotFound and InvalidArgument."""
+    setting = known(name)
+    if not setting.accepts:
+        raise Failure.FIXED_SETTING.error(f"{setting.name} cannot be changed")
+    if len(value) > VALUE_CHARACTERS_MAX or not re.fullmatch(setting.accepts, value, re.IGNORECASE):
+        raise Failure.INVALID_PARAMETER.error(f"{setting.name} cannot have this value", hint=setting.description)
+    return setting.default if setting.constant else value
+
+
+def at_startup(
+    parameters: Mapping[str, str], time_zones: Mapping[str, str] | None = None, *, infer_types: bool = True
+) -> dict[str, str]:
+    """Returns the settings with which a session begins. Raises NotFound and InvalidArgument.
+
+    Drivers send their machine's time zone unasked. That is ignored, and only a zone among the options counts.
+    """
+    if parameters.get("database", "") != DATABASE:
+        raise Failure.NO_SUCH_DATABASE.error(f"the only database is {DATABASE}")
+    given = {name.lower(): value for name, value in parameters.items() if not name.startswith("_pq_.")}
+    options = _options(given.get("options", ""))
+    zone = (time_zones or {}).get(options.get("timezone", "").lower(), DEFAULTS["timezone"])
+    wanted = {INFER_TYPES: "on" if infer_types else "off", **options, **given}
+    skipped = {"user", "database", "options", "timezone"}
+    chosen = {name: accepted(name, value) for name, value in wanted.items() if name not in skipped}
+    return {**DEFAULTS, **chosen, "timezone": zone}
+
+
+def infers_types(changed: Mapping[str, str]) -> bool:
+    return not re.fullmatch(_OFF, changed.get(INFER_TYPES, ""), re.IGNORECASE)
+
+
+def timeout_seconds(settings: Mapping[str, str]) -> float | None:
+    found = _DURATION.fullmatch(settings["statement_timeout"].lower())
+    return (int(found[1]) * _SECONDS[found[2]] or None) if found else None
+
+
+def _options(text: str) -> dict[str, str]:
+    """Reads "-c name=value --name=value", where a backslash protects a space."""
+    if not _OPTIONS.fullmatch(text):
+        raise Failure.INVALID_PARAMETER.error("the options cannot be read", hint="write them as: -c name=value")
+    return {
+        name.lower().replace("-", "_"): re.sub(r"\\(.)", r"\1", value) for name, value in _OPTION.findall(text.lstrip())
+    }

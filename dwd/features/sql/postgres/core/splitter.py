@@ -1,0 +1,103 @@
+"""Splits a client's text into statements, and finds the query inside DECLARE and COPY.
+
+Invariants: the guard checks every query that is found here, so a wrong split cannot make anything else run. Spaces
+stand for the text before a query, so that the position of an error is the client's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import TEXT_BYTES_MAX
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.postgres.core.commands import Command, Verb, command_at, next_statement
+from dwd.features.sql.postgres.core.copy_options import copy_options, identifier_of
+from dwd.features.sql.postgres.core.portals import Prepared, Steps
+
+TOKENS_A_STEP = 32
+"""The text is read on the event loop, which gets a turn between steps."""
+OUTER_TOKENS_MAX = 64
+"""DECLARE and COPY need no more tokens outside brackets."""
+
+_DECLARE = re.compile(
+    r"(?:(?P<binary>binary )|(?:a|in)sensitive |no scroll |(?P<scroll>scroll ))*"
+    r"cursor (?:without hold |(?P<hold>with hold ))?for "
+)
+_COPY = re.compile(r"(?:\( \)|(?P<table>name(?: \. name){0,2})(?P<columns> \( \))?)")
+
+
+def statement_at(text: str, start: int) -> Steps[tuple[Prepared, int]]:
+    """Returns the statement that begins at `start`, and where the next one begins."""
+    if found := command_at(text, start):
+        return Prepared(text="", command=found[0]), found[1]
+    text = _between(text, start, len(text))
+    if len(text) > TEXT_BYTES_MAX:
+        return Prepared(text=text, command=None), len(text)  # the guard refuses and records it
+    outer, end = yield from _outer_tokens(text)
+    if not outer:
+        return Prepared(text="", command=Command(verb=Verb.EMPTY)), end
+    verb = outer[0].word
+    wrapped = _declare(text[:end], outer) if verb == "declare" else _copy(text[:end], outer) if verb == "copy" else None
+    following = next_statement(text, end)
+    if wrapped is None and following == len(text):
+        return Prepared(text=text, command=None), following
+    prepared = wrapped or Prepared(text=text[:end], command=None)
+    prepared.following = text[outer[-1].end if prepared.copy else end :]
+    return prepared, max(following, min(end + 1, len(text)))
+
+
+def _outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
+    """Returns the leading top-level tokens of the first statement, including outermost brackets, and where it ends."""
+    outer: list[Token] = []
+    depth = 0
+    for count, token in enumerate(tokens(text), 1):
+        if count % TOKENS_A_STEP == 0:
+            yield b""
+        if token.text == ";" and outer and depth <= 0:
+            return outer, token.start
+        if (token.kind is Kind.COMMENT and token.closed) or token.text == ";":
+            continue
+        if not outer and token.word not in {"declare", "copy"} and text.find(";", token.end) < 0:
+            return [token], len(text)
+        depth -= token.text == ")"
+        if depth <= 0 and len(outer) < OUTER_TOKENS_MAX:
+            outer.append(token)
+        depth += token.text == "("
+    return outer, len(text)
+
+
+def _declare(text: str, outer: Sequence[Token]) -> Prepared:
+    found = _DECLARE.match("".join(f"{token.word} " for token in outer[2:]))
+    if found is None or not outer[1].name:
+        hint = "write DECLARE name CURSOR FOR SELECT ..."
+        raise Failure.SYNTAX.error("this DECLARE cannot be read", hint=hint, position=outer[0].start + 1)
+    if found["scroll"]:
+        raise Failure.NOT_SUPPORTED.error("a cursor only moves forward", hint="leave SCROLL out")
+    command = Command(
+        verb=Verb.DECLARE, name=identifier_of(outer[1]), binary=bool(found["binary"]), hold=bool(found["hold"])
+    )
+    return Prepared(text=_between(text, outer[1 + found[0].count(" ")].end, len(text)), command=command)
+
+
+def _copy(text: str, outer: Sequence[Token]) -> Prepared | None:
+    """Returns None for any COPY but one to STDOUT. The guard refuses and records those."""
+    words = [token.word for token in outer]
+    to = words.index("to") if "to" in words else 0
+    source = outer[1:to]
+    found = _COPY.fullmatch(" ".join("name" if token.name else token.word for token in source))
+    if found is None or words[to + 1 : to + 2] != ["stdout"]:
+        return None
+    if not found["table"]:
+        query = _between(text, source[0].end, source[1].start)
+    elif found["columns"]:
+        table, columns = text[source[0].start : source[-2].start], text[source[-2].end : source[-1].start]
+        query = " " * outer[0].start + "FROM " + table + " SELECT " + columns
+    else:
+        query = "FROM".rjust(outer[0].end) + text[outer[0].end : source[-1].end]
+    return Prepared(text=query, command=None, copy=copy_options(text[outer[to + 1].end :]))
+
+
+def _between(text: str, start: int, end: int) -> str:
+    return " " * start + text[start:end]

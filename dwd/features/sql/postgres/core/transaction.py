@@ -1,0 +1,100 @@
+"""The state of a session's transaction. No query writes, so only settings can be committed or rolled back."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import Enum
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.postgres.core.settings import accepted, known
+
+SAVEPOINTS_MAX = 256
+
+
+class Status(Enum):
+    """Each value is the byte that ReadyForQuery carries."""
+
+    IDLE = b"I"
+    OPEN = b"T"
+    FAILED = b"E"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Values:
+    current: Mapping[str, str]
+    lasting: Mapping[str, str]
+    """What a commit keeps: the same without what SET LOCAL did."""
+
+
+class Transaction:
+    """Outside of BEGIN, the statements up to the next Sync form a transaction, which `settle` ends."""
+
+    def __init__(self, initial: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
+        self.status = Status.IDLE
+        self.initial, self._time_zones = initial, time_zones
+        self._values = self._committed = _Values(current=initial, lasting=initial)
+        self._savepoints: list[tuple[str, _Values]] = []
+
+    @property
+    def settings(self) -> Mapping[str, str]:
+        return self._values.current
+
+    @property
+    def depth(self) -> int:
+        """The number of savepoints."""
+        return len(self._savepoints)
+
+    def set(self, name: str, value: str | None, *, local: bool = False) -> None:
+        """None stands for the value with which the session began. Raises NotFound and InvalidArgument."""
+        if value is None or (name, value.lower()) == ("timezone", "local"):
+            change = {name: self.initial[known(name).name.lower()]}
+        elif name == "timezone" and value.lower() in self._time_zones:
+            change = {name: self._time_zones[value.lower()]}
+        else:
+            change = {name: accepted(name, value)}
+        lasting = self._values.lasting
+        self._values = _Values(current={**self.settings, **change}, lasting=lasting if local else {**lasting, **change})
+
+    def reset_all(self) -> None:
+        self._values = _Values(current=self.initial, lasting=self.initial)
+
+    def end(self, *, commit: bool) -> None:
+        if commit:
+            self._committed = _Values(current=self._values.lasting, lasting=self._values.lasting)
+        self.status, self._values = Status.IDLE, self._committed
+        self._savepoints.clear()
+
+    def settle(self) -> None:
+        if self.status is Status.IDLE:
+            self.end(commit=True)
+
+    def fail(self) -> None:
+        if self.status is Status.IDLE:
+            self.end(commit=False)
+        else:
+            self.status = Status.FAILED
+
+    def save(self, name: str) -> None:
+        self._require_open()
+        if len(self._savepoints) == SAVEPOINTS_MAX:
+            raise Failure.TOO_LONG.error(f"a transaction has at most {SAVEPOINTS_MAX} savepoints", hint="release some")
+        self._savepoints.append((name, self._values))
+
+    def release(self, name: str) -> None:
+        del self._savepoints[self._newest(name) :]
+
+    def roll_back_to(self, name: str) -> None:
+        del self._savepoints[self._newest(name) + 1 :]
+        self.status, self._values = Status.OPEN, self._savepoints[-1][1]
+
+    def _newest(self, name: str) -> int:
+        self._require_open()
+        found = [index for index, (saved, _) in enumerate(self._savepoints) if saved == name]
+        if not found:
+            raise Failure.NO_SUCH_SAVEPOINT.error(f"there is no savepoint {name[:64]!r}")
+        return found[-1]
+
+    def _require_open(self) -> None:
+        if self.status is Status.IDLE:
+            raise Failure.NO_TRANSACTION.error("savepoints exist only inside a transaction")

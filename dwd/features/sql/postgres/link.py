@@ -1,0 +1,156 @@
+"""One client's connection: its bytes in both directions, with bounds, and the step up to TLS."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TypeVar, cast
+
+from dwd.base.units import KIB
+from dwd.features.sql.postgres.core import backend
+from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, OPENING_BYTES_MAX, Inbox, violation
+from dwd.net.http.limiter import Permit
+from dwd.net.http.listener import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS
+
+PIECE_BYTES = 256 * KIB
+"""So much is encrypted and written in one turn of the event loop."""
+STALL_SECONDS = 60.0
+"""A client that takes no piece for so long loses its connection."""
+
+T = TypeVar("T")
+
+
+class Link(asyncio.Protocol):
+    """`serve` starts the task that talks to the client. The task is cancelled when the client goes away."""
+
+    def __init__(self, place: Permit, serve: Callable[[Link], asyncio.Task[None]]) -> None:
+        self.inbox = Inbox()
+        self.address = ""
+        self._place, self._serve = place, serve
+        self._transport: asyncio.Transport
+        self._task: asyncio.Task[None] | None = None
+        self._closing: asyncio.TimerHandle | None = None
+        self._held_bytes_max = OPENING_BYTES_MAX
+        self._unsent = bytearray()
+        self._stirred, self._writable = asyncio.Event(), asyncio.Event()
+        self._writable.set()
+
+    @property
+    def tls(self) -> ssl.SSLObject | None:
+        return cast("ssl.SSLObject | None", self._transport.get_extra_info("ssl_object"))
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        peer = transport.get_extra_info("peername")
+        if self._place.left or peer is None:
+            self._transport.abort()
+            return
+        self.address = str(peer[0])
+        self._place.cut = lambda _reason: self.abort()
+        self._task = self._serve(self)
+
+    def data_received(self, data: bytes) -> None:
+        self.inbox.add(data)
+        if len(self.inbox) > self._held_bytes_max:
+            self._transport.pause_reading()
+        self._stirred.set()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        del exc
+        self._end()
+
+    def pause_writing(self) -> None:
+        self._writable.clear()
+
+    def resume_writing(self) -> None:
+        self._writable.set()
+
+    def admit(self) -> None:
+        """The client has signed in. It may send large messages now, and no newcomer takes its place."""
+        self._held_bytes_max = MESSAGE_BYTES_MAX
+        self._place.began()
+
+    async def start_tls(self, context: ssl.SSLContext) -> None:
+        """Answers an SSLRequest. Raises InvalidArgument and OSError.
+
+        Hazard: bytes that came in the clear must never count as if they had come through TLS (CVE-2021-23214). So
+        nothing is awaited between the look at the inbox and the switch.
+        """
+        if len(self.inbox):
+            raise violation("bytes came in the clear after the request for TLS")
+        self._transport.write(backend.ACCEPT_TLS)
+        secured = await asyncio.get_running_loop().start_tls(
+            self._transport,
+            self,
+            context,
+            server_side=True,
+            ssl_handshake_timeout=HANDSHAKE_SECONDS,
+            ssl_shutdown_timeout=SHUTDOWN_SECONDS,
+        )
+        if secured is None:
+            raise ConnectionResetError
+        self._transport = secured
+
+    async def take(self, find: Callable[[], T | None]) -> T:
+        """Waits until `find` has found something in the inbox. The gate sets the deadline."""
+        while (found := find()) is None:
+            await self.wait(None)
+        return found
+
+    async def wait(self, seconds: float | None) -> None:
+        """Sends what is due. Then it waits for more bytes, for `wake`, or until the time is over."""
+        self._stirred.clear()
+        await self.flush()
+        self._transport.resume_reading()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._stirred.wait()
+
+    def wake(self) -> None:
+        self._stirred.set()
+
+    async def send(self, data: bytes) -> None:
+        """Small messages are gathered until `flush`. Raises TimeoutError if the client takes nothing."""
+        whole = memoryview(data)
+        for start in range(0, len(whole), PIECE_BYTES):
+            self._unsent += whole[start : start + PIECE_BYTES]
+            if len(self._unsent) >= PIECE_BYTES:
+                await self.flush()
+                await asyncio.sleep(0)
+
+    async def flush(self) -> None:
+        """Raises TimeoutError if the client takes nothing."""
+        self._write()
+        if not self._writable.is_set():
+            async with asyncio.timeout(STALL_SECONDS):
+                await self._writable.wait()
+
+    def close(self, farewell: bytes = b"") -> None:
+        """The task calls it last. A client that takes no bytes gets no farewell, and is not waited for."""
+        self._task = None
+        if self._writable.is_set() and not self._transport.is_closing():
+            self._unsent += farewell
+            self._write()
+            self._transport.close()
+            self._closing = asyncio.get_running_loop().call_later(SHUTDOWN_SECONDS, self.abort)
+        else:
+            self.abort()
+
+    def abort(self) -> None:
+        self._transport.abort()
+        self._end()
+
+    def _end(self) -> None:
+        self._place.leave()
+        if self._closing is not None:
+            self._closing.cancel()
+        task, self._task = self._task, None
+        if task is not None:
+            task.cancel()
+
+    def _write(self) -> None:
+        unsent, self._unsent = self._unsent, bytearray()
+        if unsent and not self._transport.is_closing():
+            self._transport.write(unsent)

@@ -1,0 +1,42 @@
+"""What the door needs of its node."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.features.sql.ports import Requester
+from dwd.net.middleware.request import Request
+
+
+class Accounts(Protocol):
+    """Access keys and tokens. Both methods raise Unavailable while this node's copy of control is stale."""
+
+    async def secret_of(self, access_key: str) -> str | None:
+        """Returns None for a key that is unknown or disabled."""
+        ...
+
+    async def asker(self, request: Request, secret: str) -> Requester:
+        """Returns who has the request's credential now, and names them in the request. Raises Unauthenticated."""
+        ...
+
+
+class Tls(Protocol):
+    context: ssl.SSLContext
+    chain: bytes
+    """The certificates that new connections are shown, as PEM."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PostgresOptions:
+    host: str = "127.0.0.1"
+    port: int = 0
+    tls: Tls | None = None
+    tls_proxy: bool = False
+    """Something in front of the door does TLS."""
+    connections_max: int = 100
+    """It includes the room that is kept for clients who sign in or cancel."""
+    idle_seconds: float = 3_600.0
+    infer_parameter_types: bool = True
+    """Sessions begin with this value of the setting dwd.infer_parameter_types."""

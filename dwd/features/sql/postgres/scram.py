@@ -1,0 +1,109 @@
+"""SCRAM-SHA-256, with and without channel binding, for the secrets of access keys.
+
+Invariants: the challenge is the same for keys that exist and keys that do not. Every failure costs one derivation, so
+its time tells nothing either. Each exchange has a new nonce, so a recorded proof is of no use.
+Source: RFC 5802, RFC 7677; RFC 5929 for tls-server-end-point.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import re
+import secrets
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from scramp import ScramException, ScramMechanism
+
+from dwd.features.sql.postgres.core.frontend import violation
+from dwd.runtime.threads import started_pool
+
+PLAIN, BOUND = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
+ITERATIONS = 4_096
+"""The least that RFC 7677 allows. A secret has 238 random bits, so more would protect nothing."""
+KEPT_MAX = 1_024
+DERIVATIONS_MAX = 1
+"""So many threads derive keys at once."""
+_NAME = re.compile(",n=[^,]*")
+
+Keys = tuple[bytes, bytes]
+"""StoredKey and ServerKey."""
+
+
+class Exchange:
+    """One client's attempt. `binding` is empty where the server offers none. Raises InvalidArgument."""
+
+    def __init__(self, access_key: str, mechanism: str, first: str, binding: bytes) -> None:
+        if mechanism not in mechanisms(binding):
+            raise violation("the client chose a mechanism that was not offered")
+        # A salt must be unique, but need not be secret. This one is the same on every node, and needs no lookup.
+        self.salt = hashlib.sha256(b"dwd scram salt\0" + access_key.encode()).digest()[:16]
+        self._mechanism, self._first, self._binding = mechanism, first, binding
+        self._nonce = secrets.token_urlsafe(24)
+        try:
+            self.challenge: str = self._server((b"", b"")).get_server_first()
+        except (ScramException, ValueError):
+            raise violation("the first message of SCRAM is not valid, or its channel binding does not fit") from None
+
+    def signature(self, final: str, keys: Keys) -> str | None:
+        """Returns the server's last message, or None unless the client's proof fits the keys."""
+        server = self._server(keys)
+        server.get_server_first()
+        with suppress(ScramException, ValueError):
+            server.set_client_final(final)
+            return str(server.get_server_final())
+        return None
+
+    def _server(self, keys: Keys) -> Any:
+        server = ScramMechanism(self._mechanism).make_server(
+            lambda _user: (self.salt, *keys, ITERATIONS),
+            channel_binding=("tls-server-end-point", self._binding) if self._binding else None,
+            s_nonce=self._nonce,
+        )
+        # The name counts for nothing here. scramp refuses the empty one of libpq, and takes long to prepare a long one.
+        # The proof still covers what the client has sent.
+        server.set_client_first(_NAME.sub(",n=*", self._first))
+        server.client_first_bare = self._first.split(",", 2)[2]
+        return server
+
+
+class Verifier:
+    """Checks proofs. It keeps the keys of those who have signed in, and derives all others in a thread."""
+
+    def __init__(self) -> None:
+        self._kept: dict[tuple[bytes, str], Keys] = {}
+        self._deriving = started_pool(DERIVATIONS_MAX, "dwd-scram")
+        """A pool of its own, because a derivation goes on when its client hangs up."""
+
+    async def signature(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
+        """Returns the server's last message, or None for a wrong proof. `secret` is None for an unknown key."""
+        name = exchange.salt, secret or secrets.token_urlsafe()
+        if signature := exchange.signature(final, self._kept.get(name) or (b"", b"")):
+            return signature
+        _, stored, server, _ = await asyncio.get_running_loop().run_in_executor(
+            self._deriving, ScramMechanism(PLAIN).make_auth_info, name[1], ITERATIONS, name[0]
+        )
+        if signature := exchange.signature(final, (stored, server)):
+            if len(self._kept) >= KEPT_MAX:
+                self._kept.clear()
+            self._kept[name] = stored, server
+        return signature
+
+
+def mechanisms(binding: bytes) -> tuple[str, ...]:
+    return (BOUND, PLAIN) if binding else (PLAIN,)
+
+
+@lru_cache(maxsize=1)
+def binding_of(chain: bytes) -> bytes:
+    """Returns the hash of the server's certificate. It is empty where its signature names no strong hash."""
+    with suppress(ValueError, UnsupportedAlgorithm):
+        certificate = x509.load_pem_x509_certificate(chain)
+        algorithm = certificate.signature_hash_algorithm
+        if algorithm is not None and algorithm.digest_size >= hashlib.sha256().digest_size:
+            return certificate.fingerprint(algorithm)
+    return b""

@@ -1,0 +1,132 @@
+"""The listener of the PostgreSQL door, and the life of each of its connections."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from contextlib import suppress
+
+import structlog
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.features.sql.core.errors import Failure, stopping
+from dwd.features.sql.postgres.core import backend
+from dwd.features.sql.postgres.core.frontend import CancelRequest
+from dwd.features.sql.postgres.core.settings import at_startup
+from dwd.features.sql.postgres.link import Link
+from dwd.features.sql.postgres.ports import PostgresOptions
+from dwd.features.sql.postgres.session_handler import SessionContext, SessionHandler
+from dwd.features.sql.postgres.sign_in import ALPN, Authenticator
+from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
+from dwd.net.http.listener import Listener
+from dwd.net.middleware.chain import Middleware
+from dwd.runtime.tasks import Tasks
+
+SESSIONS_SHARE = 0.75
+"""The rest of the connections is for clients who sign in or cancel."""
+CALLER_SHARE = 0.5
+"""One user or operator's token gets at most this share of the sessions."""
+
+_log = structlog.get_logger("dwd.sql")
+
+
+class PostgresServer:
+    """Call `start` and `stop` once each. A client has the gate's `head_seconds` to sign in."""
+
+    def __init__(self, means: SessionContext, middleware: Middleware, options: PostgresOptions) -> None:
+        self._context, self._options = means, options
+        self._authenticator = Authenticator(means.accounts, middleware, options)
+        self._conversations: dict[bytes, SessionHandler] = {}
+        """By the key that cancels their queries."""
+        self._draining, self._emptied = False, asyncio.Event()
+        most = options.connections_max
+        self._tasks = Tasks("postgres", self._failed)
+        if options.tls is not None:
+            options.tls.context.set_alpn_protocols([ALPN])
+        self.gate = ConnectionLimiter("postgres", ConnectionLimits(connections=most, per_address=most), means.clock)
+        self._listener = Listener(
+            self.gate,
+            lambda place: Link(place, lambda link: self._tasks.spawn(self._serve(link), name="connection")),
+            host=options.host,
+            port=options.port,
+            clock=means.clock,
+            tls=None if options.tls is None else options.tls.context,
+            plain_too=True,
+        )
+
+    async def start(self) -> int:
+        """Returns the port. Raises Unavailable."""
+        try:
+            return await self._listener.start()
+        except OSError as error:
+            message = f"cannot listen on {self._options.host}:{self._options.port}: {error.strerror}"
+            raise Unavailable("sql.cannot_listen", message, hint="choose another [postgres] listen") from error
+
+    async def stop(self, drain_seconds: float = 0.0) -> None:
+        """Statements that run get so long to finish. Every session ends with 57P01, the idle ones at once."""
+        try:
+            await self._listener.close()
+            self._draining = True
+            for conversation in self._conversations.values():
+                conversation.leave()
+            if self._conversations:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._emptied.wait(), drain_seconds)
+        finally:
+            await self._tasks.close()
+
+    def accounts_changed(self) -> None:
+        """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
+        for conversation in self._conversations.values():
+            conversation.doubt()
+
+    async def _serve(self, link: Link) -> None:
+        farewell: DwError | None = stopping()
+        try:
+            await self._talk(link)
+            farewell = None
+        except DwError as error:
+            farewell = error
+        except OSError:  # TLS failed, or the client takes no more bytes
+            farewell = None
+        except Exception:
+            farewell = Failure.INTERNAL.error("the session failed")
+            raise
+        finally:
+            link.close(b"" if farewell is None else backend.error(farewell, fatal=True))
+
+    async def _talk(self, link: Link) -> None:
+        opening = await self._authenticator.greet(link)
+        if isinstance(opening, CancelRequest):
+            if (cancelled := self._conversations.get(opening.key)) is not None:
+                cancelled.cancel()
+            return
+        visitor = await self._authenticator.sign_in(link, opening)
+        settings = at_startup(
+            opening.parameters, self._context.time_zones, infer_types=self._options.infer_parameter_types
+        )
+        self._require_room(visitor.request.who)
+        link.admit()
+        # Clients take the first half for a process id, which must be positive. It is as secret as the second.
+        key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
+        conversation = self._conversations[key] = SessionHandler(link, visitor, self._context)
+        try:
+            await link.send(backend.key_data(key))
+            await conversation.serve(settings, self._options.idle_seconds)
+        finally:
+            del self._conversations[key]
+            if self._draining and not self._conversations:
+                self._emptied.set()
+
+    def _require_room(self, who: str) -> None:
+        if self._draining:
+            raise stopping()
+        most, hint = int(self._options.connections_max * SESSIONS_SHARE), "close some, or connect to another node"
+        if len(self._conversations) >= most:
+            raise Failure.BUSY.error(f"this node has {most} sessions already", hint=hint)
+        own = sum(conversation.who == who for conversation in self._conversations.values())
+        if own >= most * CALLER_SHARE:
+            raise Failure.BUSY.error(f"{who} has {own} sessions on this node already", hint=hint)
+
+    def _failed(self, name: str, error: BaseException) -> None:
+        _log.error("a connection of the PostgreSQL door failed", task=name, exc_info=error)

@@ -1,0 +1,167 @@
+"""Serves one authenticated client: feeds the session's state machine, and performs the actions that it returns.
+
+Invariant: a session ends when its key or token is no longer valid, or when it has been idle for too long.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import zoneinfo
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.formats.compliance import PURPOSE_HEADER
+from dwd.features.sql.core.answers import Part
+from dwd.features.sql.core.errors import Failure, stopping
+from dwd.features.sql.ports import Queries, Requester
+from dwd.features.sql.postgres.core.frontend import FUNCTION_CALL, MESSAGE_BYTES_MAX, QUERY, SYNC, TERMINATE, Frame
+from dwd.features.sql.postgres.core.portals import Run, Steps, Stop
+from dwd.features.sql.postgres.core.session import Session
+from dwd.features.sql.postgres.core.settings import PURPOSE
+from dwd.features.sql.postgres.link import Link
+from dwd.features.sql.postgres.ports import Accounts
+from dwd.features.sql.postgres.running_query import RunningQuery
+from dwd.features.sql.postgres.sign_in import SignedInClient
+
+RUNS_MAX = 4
+"""Each portal that is suspended holds a batch of rows."""
+STEPS_A_TURN = 32
+"""A pipeline or a script of commands lets other work run after this many steps."""
+STEP_BYTES = 64
+"""This many bytes of a message count as one more step, because it is parsed on the event loop."""
+
+
+@cache
+def _time_zones() -> Mapping[str, str]:
+    """Leaves out abbreviations such as CET, which PostgreSQL and DuckDB may read differently, and aliases of UTC."""
+    names = zoneinfo.available_timezones() - {"Etc/UTC", "Etc/GMT"}
+    return {name.lower(): name for name in names if "/" in name}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SessionContext:
+    """The dependencies that all sessions of a node share."""
+
+    queries: Queries
+    accounts: Accounts
+    clock: Clock
+    logoff_seconds: Callable[[], float]
+    """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
+    time_zones: Mapping[str, str] = field(default_factory=_time_zones)
+    turn: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Busy sessions go on one after the other, so their work does not add up in one turn of the event loop."""
+
+
+class SessionHandler:
+    def __init__(self, link: Link, visitor: SignedInClient, means: SessionContext) -> None:
+        self.who = visitor.request.who
+        self._link, self._visitor, self._context = link, visitor, means
+        self._runs: dict[Run, RunningQuery] = {}
+        self._current: RunningQuery | None = None
+        self._doubted = self._leaving = self._cancelled = False
+        self._answered = True
+        """The last message was one that is answered with ReadyForQuery."""
+        self._steps = 0
+        self._heard_at = self._queried_at = means.clock.monotonic()
+
+    async def serve(self, settings: Mapping[str, str], idle_seconds: float) -> None:
+        """Serves until the client ends the session. Raises a DwError to send to the client, or TimeoutError."""
+        session = Session(settings, self._context.time_zones)
+        try:
+            await self._link.send(session.ready())
+            while (frame := await self._frame(idle_seconds)).kind != TERMINATE:
+                self._cancelled = False
+                await self._follow(session.receive(frame))
+                self._current, self._heard_at = None, self._context.clock.monotonic()
+                self._answered = frame.kind in {QUERY, SYNC, FUNCTION_CALL}
+        finally:
+            for running in self._runs.values():
+                await running.stop()
+
+    def cancel(self) -> None:
+        """Cancels the query that the client is waiting for, or else the next one of the same message."""
+        self._cancelled = True
+        if self._current is not None:
+            self._current.cancel()
+
+    def doubt(self) -> None:
+        """Makes the session check whether its key or token is still valid."""
+        self._doubted = True
+        self._link.wake()
+
+    def leave(self) -> None:
+        """Ends the session once it is idle: every message is answered, and no result is partly read."""
+        self._leaving = True
+        self._link.wake()
+
+    async def _frame(self, idle_seconds: float) -> Frame:
+        while True:
+            if self._doubted:
+                self._doubted = False
+                with suppress(Unavailable):  # each query looks again
+                    await self._asker("")
+                continue
+            # A pool's pings keep a connection open, but they are no sign of a person.
+            ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._context.logoff_seconds())
+            if (left := ends_at - self._context.clock.monotonic()) <= 0:
+                raise Failure.IDLE.error("the session was idle for too long")
+            if (frame := self._link.inbox.frame(MESSAGE_BYTES_MAX)) is not None:
+                await self._count_steps(1 + len(frame.body) // STEP_BYTES)
+                return frame
+            if self._leaving and self._answered and not self._runs and not len(self._link.inbox):
+                raise stopping()
+            await self._link.wait(left)
+
+    async def _follow(self, steps: Steps[None]) -> None:
+        reply: Part | DwError | None = None
+        while True:
+            try:
+                step = steps.throw(reply) if isinstance(reply, DwError) else steps.send(reply)
+            except StopIteration:
+                return
+            reply = None
+            await self._count_steps(1)
+            if isinstance(step, bytes):
+                await self._link.send(step)
+            elif isinstance(step, Stop):
+                if step.run in self._runs:
+                    await self._runs.pop(step.run).stop()
+            else:
+                reply = await self._part(step)
+
+    async def _part(self, run: Run) -> Part | DwError:
+        await self._link.flush()
+        if run not in self._runs:
+            if len(self._runs) == RUNS_MAX:
+                return Failure.BUSY.error(f"the session has {RUNS_MAX} unfinished results", hint="close one first")
+            try:
+                asker = await self._asker(run.statement.settings.get(PURPOSE, ""))
+            except DwError as error:
+                return error
+            self._runs[run] = RunningQuery(self._context.queries.run(asker, run.statement))
+        self._current = self._runs[run]
+        if self._cancelled:
+            self._current.cancel()
+        part = await self._current.part()
+        self._queried_at = self._context.clock.monotonic()
+        if isinstance(part, DwError):
+            await self._runs.pop(run).stop()
+        return part
+
+    async def _asker(self, purpose: str) -> Requester:
+        first = self._visitor.request
+        request = first.next(first.action, first.effect)
+        request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
+        return await self._context.accounts.asker(request, self._visitor.secret)
+
+    async def _count_steps(self, steps: int) -> None:
+        self._steps += steps
+        if self._steps >= STEPS_A_TURN:
+            self._steps = 0
+            async with self._context.turn:
+                await asyncio.sleep(0)

@@ -1,0 +1,130 @@
+"""Starts a connection: negotiates encryption and the protocol version, and authenticates a key or token (ADR 0139).
+
+Invariants: credentials are never requested where others could read them. Each attempt passes the request middleware.
+"""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass, field
+from functools import partial
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.postgres import scram
+from dwd.features.sql.postgres.core import backend, frontend
+from dwd.features.sql.postgres.core.frontend import OPENING_BYTES_MAX, CancelRequest, EncryptionRequest, Frame, Startup
+from dwd.features.sql.postgres.link import Link
+from dwd.features.sql.postgres.ports import Accounts, PostgresOptions
+from dwd.net.http.sockets import is_loopback
+from dwd.net.keys.access_keys import ID_CHARS
+from dwd.net.keys.api_tokens import PREFIX
+from dwd.net.middleware.chain import BROKEN_OFF, Middleware
+from dwd.net.middleware.request import Effect, Interface, Request
+
+ALPN = "postgresql"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SignedInClient:
+    """A client that has signed in."""
+
+    request: Request
+    secret: str = field(repr=False)
+
+
+class Authenticator:
+    """Authenticates new connections. Each method raises a DwError to send to the client, or OSError."""
+
+    def __init__(self, accounts: Accounts, middleware: Middleware, options: PostgresOptions) -> None:
+        self._accounts, self._middleware, self._options = accounts, middleware, options
+        self._verifier = scram.Verifier()
+
+    async def greet(self, link: Link) -> Startup | CancelRequest:
+        """Answers the requests for encryption. A client may ask once for each kind, and not inside TLS."""
+        if link.tls is not None and link.tls.selected_alpn_protocol() != ALPN:
+            raise frontend.violation(f"a client that begins with TLS must name the protocol {ALPN}")
+        asked: set[EncryptionRequest] = set()
+        while True:
+            opening: frontend.Opening = await link.take(link.inbox.opening)
+            if not isinstance(opening, EncryptionRequest):
+                return opening
+            if opening in asked or link.tls is not None:
+                raise frontend.violation("the client asks for encryption again")
+            asked.add(opening)
+            if opening.tls and self._options.tls is not None:
+                await link.start_tls(self._options.tls.context)
+            else:
+                await link.send(backend.DECLINE)
+
+    async def sign_in(self, link: Link, startup: Startup) -> SignedInClient:
+        """The form of the user's name decides which proof is asked for, so the question tells a stranger nothing."""
+        if link.tls is None and not self._options.tls_proxy and not is_loopback(link.address):
+            raise Failure.TLS_NEEDED.error("other machines must connect with TLS")
+        unknown = [name for name in startup.parameters if name.startswith("_pq_.")]
+        if startup.minor_version or unknown:
+            await link.send(backend.negotiate(unknown))
+        user = startup.parameters.get("user", "")
+        request = Request(
+            door=Interface.POSTGRES,
+            id=secrets.token_hex(8),
+            address=link.address,
+            tls_version=(link.tls.version() or "").removeprefix("TLSv") if link.tls is not None else "",
+            proxied=self._options.tls_proxy,
+            action="SignIn",
+            effect=Effect.SIGN_IN,
+            # A longer name is neither a key nor the id of a token. It may be a secret in the wrong place.
+            credential=user if len(user) <= ID_CHARS else "",
+        )
+        proof = await (_ask_token(link) if user.startswith(PREFIX) else self._ask_scram(link, request.credential))
+        try:
+            await self._middleware.screen(request)
+            secret, signed = (proof, b"") if isinstance(proof, str) else await self._verify(request.credential, *proof)
+            await self._accounts.asker(request, secret)
+        except DwError as error:
+            request.fail(error)
+            told = self._middleware.masked(request) or error
+            self._middleware.finish(request)
+            raise told from None
+        except BaseException:
+            request.code = BROKEN_OFF
+            self._middleware.finish(request)
+            raise
+        async with self._middleware.passing(request):
+            pass
+        # Only now: the signature would tell a guesser who is locked out that a guess was right.
+        await link.send(signed + backend.AUTHENTICATED)
+        return SignedInClient(request=request, secret=secret)
+
+    async def _ask_scram(self, link: Link, access_key: str) -> tuple[scram.Exchange, str]:
+        """Returns the exchange and the client's last message. Behind a proxy the client sees another certificate."""
+        tls = None if link.tls is None or self._options.tls_proxy else self._options.tls
+        binding = b"" if tls is None else scram.binding_of(tls.chain)
+        chosen, first = frontend.sasl_initial(await _answer(link, backend.ask_sasl(scram.mechanisms(binding))))
+        exchange = scram.Exchange(access_key, chosen, first, binding)
+        return exchange, frontend.utf8((await _answer(link, backend.sasl_continue(exchange.challenge))).body)
+
+    async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
+        """Returns the key's secret, and the message with which the server proves that it knows it."""
+        secret = await self._accounts.secret_of(access_key)
+        signature = await self._verifier.signature(exchange, final, secret)
+        if signature is None or secret is None:
+            raise wrong_password()
+        return secret, backend.sasl_final(signature)
+
+
+def wrong_password() -> DwError:
+    """Returns the one answer for a key or token that is unknown, and for a wrong secret."""
+    return Failure.WRONG_PASSWORD.error("the user or the password is wrong")
+
+
+async def _ask_token(link: Link) -> str:
+    return frontend.password(await _answer(link, backend.ASK_PASSWORD))
+
+
+async def _answer(link: Link, question: bytes) -> Frame:
+    await link.send(question)
+    frame = await link.take(partial(link.inbox.frame, OPENING_BYTES_MAX))
+    if frame.kind != frontend.PASSWORD:
+        raise frontend.violation("the client must sign in first")
+    return frame

@@ -1,0 +1,105 @@
+"""The door for clients of PostgreSQL, put together from this node's settings, keys and tokens."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
+from dwd.base.clock import Clock
+from dwd.base.errors import Unauthenticated
+from dwd.features.sql.ports import Queries, Requester
+from dwd.features.sql.postgres.ports import PostgresOptions
+from dwd.features.sql.postgres.server import PostgresServer
+from dwd.features.sql.postgres.session_handler import SessionContext
+from dwd.features.sql.postgres.sign_in import wrong_password
+from dwd.features.sql.rest.callers import token_asker
+from dwd.meta.core.control.state import Part
+from dwd.net.http.reloading_tls import tls_for
+from dwd.net.keys.api_tokens import PREFIX
+from dwd.net.middleware.request import Request
+from dwd.node.background import Background
+from dwd.node.shutdown import GracefulShutdown
+from dwd.objects.access.facts import RequestFacts
+from dwd.objects.authentication import Credentials
+from dwd.objects.credentials import ControlCredentials
+from dwd.objects.values import Caller
+
+
+class KeysAndTokens:
+    """Implements `dwd.features.sql.postgres.ports.Accounts`."""
+
+    def __init__(self, credentials: Credentials, tokens: Tokens, clock: Clock) -> None:
+        self._credentials, self._tokens, self._clock = credentials, Authenticator(tokens, clock), clock
+
+    async def secret_of(self, access_key: str) -> str | None:
+        found = await self._credentials.find(access_key)
+        return None if found is None else found.secret
+
+    async def asker(self, request: Request, secret: str) -> Requester:
+        facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
+        if request.credential.startswith(PREFIX):
+            return await self._of_token(request, secret, facts)
+        caller = await self._of_key(request.credential, secret)
+
+        async def confirm() -> None:
+            if await self._of_key(request.credential, secret) != caller:
+                raise _revoked(request.credential)
+
+        request.who, request.role = f"user/{caller.user}", "admin" if caller.admin else "user"
+        return Requester(request=request, caller=replace(caller, facts=facts), role=None, confirm=confirm)
+
+    async def _of_key(self, access_key: str, secret: str) -> Caller:
+        found = await self._credentials.find(access_key)
+        if found is None or not hmac.compare_digest(found.secret.encode(), secret.encode()):
+            raise _revoked(access_key)
+        return found.caller
+
+    async def _of_token(self, request: Request, word: str, facts: RequestFacts) -> Requester:
+        try:
+            principal = await self._tokens.identify(request.credential, word, facts)
+        except Unauthenticated as error:
+            raise (wrong_password() if error.code == UNKNOWN_TOKEN else error) from None
+        request.who, request.role = principal.who, principal.role.name.lower()
+        return token_asker(principal, request, self._tokens)
+
+
+@asynccontextmanager
+async def serving_postgres(
+    background: Background, context: AdminContext, queries: Queries, shutdown: GracefulShutdown
+) -> AsyncIterator[None]:
+    """Listens until the block ends, and then drains. Raises Unavailable when the port is taken."""
+    node_context, meta, clock = background.node_context, context.meta, context.clock
+    section, files = node_context.settings.postgres, node_context.settings.tls
+    if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
+        background.workers.add(tls)
+    credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring)
+    means = SessionContext(
+        queries=queries,
+        accounts=KeysAndTokens(credentials, ControlTokens(meta.view, meta.freshness), clock),
+        clock=clock,
+        logoff_seconds=context.compliance.sessions.logoff_seconds,
+    )
+    options = PostgresOptions(
+        host=section.listen.host,
+        port=section.listen.port,
+        tls=tls,
+        tls_proxy=section.tls_proxy,
+        connections_max=node_context.descriptors.sql,
+        idle_seconds=section.idle_minutes * 60.0,
+        infer_parameter_types=section.infer_parameter_types,
+    )
+    server = PostgresServer(means, node_context.middleware, options)
+    async with AsyncExitStack() as stack:
+        stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
+        stack.push_async_callback(lambda: server.stop(shutdown.seconds_left()))
+        await server.start()
+        yield
+
+
+def _revoked(access_key: str) -> Unauthenticated:
+    message = f"the key {access_key} was revoked, or its user has changed"
+    return Unauthenticated("sql.revoked_key", message, hint="connect again, with a key that is in force")

@@ -1,0 +1,100 @@
+"""The JSON documents of a query and of its answer."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import asdict
+from typing import Annotated, Any, Literal
+
+from pydantic import Field
+
+from dwd.api.rest.core.models import Document, RequestBody
+from dwd.features.sql.core import answers
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Encoding, Mode, Statement, Value
+from dwd.features.sql.core.typed_values import TYPES, typed_value
+
+PAGE_ROWS_MAX = 100_000
+
+
+class SqlQuery(RequestBody):
+    """One statement. Values belong into its parameters, and never into its text."""
+
+    sql: Annotated[str, Field(examples=["select $n + 1"])]
+    parameters: dict[str, Any] | list[Any] = Field(
+        default_factory=list,
+        description='An object for $name, or an array for $1 and ?. A value is plain JSON, or like {"type": "date", '
+        f'"value": "2026-03-01"}}, or an array of such values. The types are {", ".join(TYPES)}.',
+    )
+    mode: Literal["run", "describe", "explain", "analyze"] = "run"
+    """With explain and analyze the summary has the plan, and there are no rows."""
+    timeout_seconds: Annotated[float, Field(gt=0)] | None = None
+    """It can only shorten the time that the cluster allows."""
+    page_rows: Annotated[int, Field(ge=1, le=PAGE_ROWS_MAX)] = 1_000
+    """A page of JSON has at most so many rows. It has fewer where they are long."""
+
+    def statement(self, encoding: Encoding) -> Statement:
+        """Raises InvalidArgument sql.invalid_parameter."""
+        given = self.parameters
+        named = given if isinstance(given, dict) else {str(number): one for number, one in enumerate(given, 1)}
+        return Statement(
+            text=self.sql,
+            parameters={name: _value(name, one) for name, one in named.items()},
+            mode=Mode(self.mode),
+            encoding=encoding,
+            timeout_seconds=self.timeout_seconds,
+        )
+
+
+class SqlResultColumn(Document):
+    """A column of a result."""
+
+    name: str
+    type: str
+    """Such as BIGINT or DECIMAL(18,2)."""
+
+
+class SqlSummary(Document):
+    """The query has ended, and its result is complete."""
+
+    id: str
+    """Finds the query in the history and in the audit trail."""
+    rows: int
+    """It counts the rows of all pages."""
+    scanned_bytes: int
+    seconds: float
+    plan: str
+
+
+class SqlPage(Document):
+    """A part of a result."""
+
+    columns: list[SqlResultColumn]
+    summary: SqlSummary
+    cursor: str | None
+    """Fetches the next page from the same node, with the same token. It is null on the last page."""
+    rows: list[list[Any]]
+    """Integers and decimals have all their digits, which is more than a double holds."""
+
+
+def columns_of(head: answers.Head) -> list[SqlResultColumn]:
+    return [SqlResultColumn(name=column.name, type=column.type) for column in head.columns]
+
+
+def summary_of(summary: answers.Summary, query: str) -> SqlSummary:
+    return SqlSummary(id=query, **asdict(summary))
+
+
+def _value(name: str, given: object) -> Value:
+    match given:
+        case float() if not math.isfinite(given):
+            raise Failure.INVALID_PARAMETER.error(f"the parameter {name[:64]!r} is beyond the range of a double")
+        case None | bool() | int() | float() | str():
+            return given
+        case list():
+            return tuple(_value(name, one) for one in given)
+        case {"type": str(kind), "value": str(text)} if isinstance(given, dict) and len(given) == 2:
+            return typed_value(name, kind, text)
+        case _:
+            hint = 'write a typed value like {"type": "date", "value": "2026-03-01"}, with the value as a string'
+            raise Failure.INVALID_PARAMETER.error(f"the parameter {name[:64]!r} is no value", hint=hint)

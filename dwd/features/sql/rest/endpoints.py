@@ -1,0 +1,108 @@
+"""POST /api/v1/sql runs a query, and GET /api/v1/sql/pages/{cursor} fetches the rest of its result."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+from dwd.api.rest.authentication import Authenticator
+from dwd.api.rest.core.models import json_content, schemas_of
+from dwd.api.rest.core.operations import BYTES, JSON, JSON_LINES, TEXT, Answer, Content, Operation, path_parameter
+from dwd.api.rest.core.routing import Template
+from dwd.api.rest.exchange import Endpoint, Exchange
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import MIB, format_bytes, format_duration
+from dwd.features.sql.core.statements import Encoding
+from dwd.features.sql.ports import Queries
+from dwd.features.sql.rest.callers import token_asker
+from dwd.features.sql.rest.documents import SqlPage, SqlQuery
+from dwd.features.sql.rest.pages import AGE_SECONDS_MAX, KEPT_SECONDS, RESULT_BYTES_MAX, Pages
+from dwd.features.sql.rest.streams import streamed
+from dwd.net.middleware.request import Effect
+from dwd.objects.access.token_scopes import Need, roles_for
+
+NDJSON = "application/x-ndjson"
+ARROW = "application/vnd.apache.arrow.stream"
+BODY_BYTES_MAX = 2 * MIB
+_OFFERED = {"*/*": JSON, "application/*": JSON, **{kind: kind for kind in (JSON, NDJSON, JSON_LINES, ARROW)}}
+_WEIGHT = re.compile(r";\s*q=([01](?:\.\d{0,3})?)")
+_NO_CACHE = {"Cache-Control": "no-store"}
+
+RUN = Operation(
+    name="run_query",
+    method="POST",
+    path=Template("/api/v1/sql"),
+    tag="sql",
+    summary="Run a query",
+    description="The query reads with the rights of the token. `Accept` chooses the form of the answer.\n\n"
+    f"* `{JSON}`: the first page of a result of up to {format_bytes(RESULT_BYTES_MAX)}.\n"
+    f'* `{NDJSON}`: a line `{{"columns": [...]}}`, an array for each row, and at last `{{"summary": SqlSummary}}` or '
+    '`{"error": Problem}`.\n'
+    f"* `{ARROW}`: an Arrow IPC stream. If the query fails after its first rows, the connection breaks.\n\n"
+    "A problem has `sqlstate` in its fields, and `position` where the text is at fault.",
+    body=json_content(SqlQuery, {"sql": "select $n + 1 as answer", "parameters": {"n": 41}}),
+    answers={
+        200: Answer(
+            "The result.",
+            json_content(SqlPage),
+            alternatives=(Content(media_type=NDJSON, schema=TEXT), Content(media_type=ARROW, schema=BYTES)),
+        )
+    },
+    roles=roles_for(Need.LOOK),
+    schemas=schemas_of(SqlQuery, SqlPage),
+)
+FETCH = Operation(
+    name="get_query_page",
+    method="GET",
+    path=Template("/api/v1/sql/pages/{cursor}"),
+    tag="sql",
+    summary="Fetch the next page of a result",
+    description=f"The node that ran the query keeps its result for {format_duration(KEPT_SECONDS)} after each fetch, "
+    f"and for {format_duration(AGE_SECONDS_MAX)} at most.",
+    parameters=(path_parameter("cursor", "From the page before.", "5f0c9a7d3e1b2c4d6e8f0a1b-18000"),),
+    answers={200: Answer("The page.", json_content(SqlPage))},
+    roles=roles_for(Need.LOOK),
+)
+
+
+def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) -> tuple[Endpoint, ...]:
+    """The query and all that it reads pass the seam as requests of their own, so running it only looks."""
+
+    async def run(exchange: Exchange) -> Reply:
+        kind = _accepted(exchange.head.headers.get("accept") or JSON)
+        wish = await exchange.document(SqlQuery, BODY_BYTES_MAX)
+        if kind == ARROW and wish.mode != "run":
+            raise InvalidArgument("rest.not_acceptable", "Arrow carries only rows", hint=f"accept {JSON}")
+        statement = wish.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
+        accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] = {}
+        asker = token_asker(exchange.bearer, exchange.request, authenticator)
+        answer = queries.run(replace(asker, accesses=accesses) if kind == JSON else asker, statement)
+        headers = {"Content-Type": kind, **_NO_CACHE}
+        if kind == JSON:
+            async with answer as parts:
+                page = await pages.first(parts, exchange.request, wish.page_rows, accesses.values())
+                return Reply(headers=headers, body=page)
+        stream = streamed(answer, exchange, arrow=kind == ARROW)
+        await anext(stream)
+        return Reply(headers=headers, stream=stream)
+
+    async def fetch(exchange: Exchange) -> Reply:
+        page = await pages.next(exchange.variables["cursor"], exchange.request)
+        return Reply(headers={"Content-Type": JSON, **_NO_CACHE}, body=page)
+
+    return Endpoint(operation=RUN, handle=run), Endpoint(operation=FETCH, handle=fetch, effect=Effect.QUERY)
+
+
+def _accepted(header: str) -> str:
+    """Returns the type that the client likes best; of equals, the first that it names. Source: RFC 9110, 12.5.1."""
+    weights: dict[str, float] = {}
+    for wish in header.lower().split(","):
+        kind, weight = wish.partition(";")[0].strip(), _WEIGHT.search(wish)
+        if kind in _OFFERED:
+            weights.setdefault(_OFFERED[kind], float(weight[1]) if weight else 1.0)
+    if not any(weights.values()):
+        hint = f"accept {JSON}, {NDJSON} or {ARROW}"
+        raise InvalidArgument("rest.not_acceptable", "no form of a result is among those that you accept", hint=hint)
+    return max(weights, key=weights.__getitem__)

@@ -1,0 +1,178 @@
+"""Keeps the results that clients fetch page by page.
+
+A query runs to its end before its first page leaves. So it holds no slot while its client thinks, and no page belongs
+to a query that fails later.
+
+Invariants: a result is given only to the token that asked for it. Fetching a page again gives the same page.
+No page leaves once the right to something that the query has read was withdrawn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.api.rest.core.problems import encode
+from dwd.base.errors import NotFound
+from dwd.base.numbers import parse_number
+from dwd.base.units import MIB, format_bytes
+from dwd.features.sql.core.answers import Batch, Head, Part, Summary
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.rest.documents import SqlPage, SqlResultColumn, SqlSummary, columns_of, summary_of
+from dwd.net.middleware.request import Request
+
+PAGE_BYTES_MAX = MIB
+"""A page with a single row may be larger."""
+RESULT_BYTES_MAX = 16 * MIB
+KEPT_BYTES_MAX = 128 * MIB
+KEPT_MAX = 1_024
+USER_KEPT_MAX = 4
+"""A user's further result takes the place of the one that they used longest ago."""
+KEPT_SECONDS = 300.0
+"""A result stays this long after each fetch."""
+STALLED_SECONDS = 30.0
+"""A result that was not fetched for so long gives way to a user who has less, when the node is full."""
+AGE_SECONDS_MAX = 900.0
+"""Fetching must not keep it without end. HIPAA's logoff comes as late."""
+JUDGED_SECONDS = 1.0
+"""A judgement holds for so long, or for as long as it took."""
+JUDGEMENT_BYTES = 1_024
+"""What keeping one access is reckoned to cost."""
+Accesses = Collection[Callable[[], Awaitable[object]]]
+_STREAM = "add LIMIT, or ask for a stream with `Accept: application/x-ndjson`"
+
+
+@dataclass(slots=True, kw_only=True)
+class _Result:
+    user: str
+    token: str
+    columns: list[SqlResultColumn]
+    summary: SqlSummary
+    lines: bytearray
+    page_rows: int
+    made_at: float
+    """By the clock of the event loop."""
+    accesses: Accesses
+    used_at: float = 0.0
+    judged_until: float = 0.0
+    timer: asyncio.TimerHandle | None = None
+    fetched: bool = False
+    """Its last page has left, so it stays only while there is room."""
+
+    @property
+    def size(self) -> int:
+        return len(self.lines) + JUDGEMENT_BYTES * len(self.accesses)
+
+
+class Pages:
+    """The results of one node."""
+
+    def __init__(self, kept_seconds: float = KEPT_SECONDS) -> None:
+        self._kept_seconds = kept_seconds
+        self._kept: dict[str, _Result] = {}
+        """The one that was used last comes last."""
+
+    async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int, accesses: Accesses) -> bytes:
+        """Takes a whole answer, and returns its first page. Raises what the query raises, and Busy."""
+        columns, lines = list[SqlResultColumn](), bytearray()
+        while not isinstance(part := await anext(parts), Summary):
+            if isinstance(part, Head):
+                columns = columns_of(part)
+            elif isinstance(part, Batch):
+                if len(lines) + len(part.data) > RESULT_BYTES_MAX:
+                    message = f"a result in pages has at most {format_bytes(RESULT_BYTES_MAX)}"
+                    raise Failure.TOO_MANY_BYTES.error(message, hint=_STREAM)
+                lines += part.data
+        result = _Result(
+            user=request.who,
+            token=request.credential,
+            columns=columns,
+            summary=summary_of(part, request.id),
+            lines=lines,
+            page_rows=page_rows,
+            accesses=accesses,
+            made_at=asyncio.get_running_loop().time(),
+        )
+        name = secrets.token_hex(12)
+        page = _page(name, result, 0)
+        if not result.fetched:
+            self._make_room(result)
+            self._keep(name, result)
+        return page
+
+    async def next(self, cursor: str, request: Request) -> bytes:
+        """Returns the page that a cursor names. Raises NotFound sql.no_such_cursor, and PermissionDenied."""
+        name, _, digits = cursor.partition("-")
+        result, start = self._kept.get(name), parse_number(digits)
+        if (
+            result is None
+            or result.token != request.credential
+            or not start
+            or result.lines[start - 1 : start] != b"\n"
+        ):
+            raise Failure.NO_SUCH_CURSOR.error("this node keeps no such cursor for this token, or it has expired")
+        self._drop(name)
+        self._keep(name, result)
+        request.target = f"query {result.summary.id}"
+        await _judge_again(result)
+        return _page(name, result, start)
+
+    def _make_room(self, new: _Result) -> None:
+        """Drops what has been fetched, has stalled or is the same user's, and nothing that others are fetching."""
+        own = [name for name, one in self._kept.items() if one.user == new.user]
+        if len(own) >= USER_KEPT_MAX:
+            self._drop(min(own, key=lambda name: not self._kept[name].fetched))
+        while len(self._kept) >= KEPT_MAX or sum(one.size for one in (new, *self._kept.values())) > KEPT_BYTES_MAX:
+            spare = next((name for name, one in self._kept.items() if one.fetched), None) or self._stalled(new)
+            if spare is None:
+                raise Failure.BUSY.error("this node has no room for another result in pages", hint=_STREAM)
+            self._drop(spare)
+
+    def _stalled(self, new: _Result) -> str | None:
+        """Returns a stalled result of the user who has the most, if that is more than the asker has."""
+        held = Counter[str]()
+        for one in self._kept.values():
+            held[one.user] += one.size
+        stalled = {
+            name: held[one.user]
+            for name, one in self._kept.items()
+            if new.made_at - one.used_at >= STALLED_SECONDS and held[one.user] > held[new.user]
+        }
+        return max(stalled, key=stalled.__getitem__, default=None)
+
+    def _keep(self, name: str, result: _Result) -> None:
+        self._kept[name] = result
+        loop = asyncio.get_running_loop()
+        result.used_at = loop.time()
+        until = min(result.used_at + self._kept_seconds, result.made_at + AGE_SECONDS_MAX)
+        result.timer = loop.call_at(until, self._drop, name)
+
+    def _drop(self, name: str) -> None:
+        if (timer := self._kept.pop(name).timer) is not None:
+            timer.cancel()
+
+
+async def _judge_again(result: _Result) -> None:
+    clock = asyncio.get_running_loop().time
+    if (began := clock()) < result.judged_until:
+        return
+    for judge in result.accesses:
+        with suppress(NotFound):  # deleting a file withdraws no right
+            await judge()
+    result.judged_until = clock() + max(JUDGED_SECONDS, clock() - began)
+
+
+def _page(name: str, result: _Result, start: int) -> bytes:
+    """The rows are JSON already, so they are put into the document unread."""
+    lines = result.lines
+    last = max(lines.rfind(b"\n", start, start + PAGE_BYTES_MAX), lines.find(b"\n", start))
+    *rows, rest = lines[start : last + 1].split(b"\n", result.page_rows)
+    end = last + 1 - len(rest)
+    more = start < end < len(lines)
+    result.fetched = result.fetched or not more
+    page = SqlPage(columns=result.columns, summary=result.summary, cursor=f"{name}-{end}" if more else None, rows=[])
+    return b"".join((encode(page.model_dump()).removesuffix(b"]}"), b",".join(rows), b"]}"))

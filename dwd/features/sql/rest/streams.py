@@ -1,0 +1,60 @@
+"""A result as a stream. Its status leaves with the first rows, so that a query which fails before has a problem.
+
+Invariants: a stream that fails later cannot be taken for whole. JSON lines end in an error instead of a summary. Arrow
+ends in the middle of a message, and its connection is broken.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+
+from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.exchange import Exchange
+from dwd.base.errors import DwError
+from dwd.base.formats.arrow_streams import BROKEN_END
+from dwd.base.units import MIB
+from dwd.features.sql.core.answers import Batch, Head, Progress
+from dwd.features.sql.ports import Answer
+from dwd.features.sql.rest.documents import columns_of, summary_of
+from dwd.runtime.files import Buffer
+
+PIECE_BYTES = MIB
+"""So much is encrypted and written in one turn of the event loop. A single row can be far larger."""
+
+
+async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
+    """Yields an empty piece once the status may leave, and then the body. What fails before that is raised."""
+    opening, begun = b"", False
+    try:
+        async with answer as parts:
+            async for part in parts:
+                if isinstance(part, Head | Progress):
+                    opening += b"" if arrow else _opening(part)
+                    continue
+                if not begun:
+                    begun = True
+                    yield b""
+                    yield opening
+                if isinstance(part, Batch):
+                    for start in range(0, len(part.data), PIECE_BYTES):
+                        yield part.data[start : start + PIECE_BYTES]
+                        await asyncio.sleep(0)
+                elif not arrow:
+                    yield _line("summary", summary_of(part, exchange.request_id).model_dump())
+    except DwError as error:
+        if not begun:
+            raise
+        if arrow:
+            yield BROKEN_END
+            raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
+        problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
+        yield _line("error", problem.model_dump())
+
+
+def _opening(part: Head | Progress) -> bytes:
+    return _line("columns", [column.model_dump() for column in columns_of(part)]) if isinstance(part, Head) else b""
+
+
+def _line(name: str, document: object) -> bytes:
+    return encode({name: document}) + b"\n"

@@ -1,0 +1,136 @@
+"""Reports suspected SQL injection to the alert, the audit log and the cluster's events.
+
+The audit record has the format of intrusion detection, so `dwctl security events` and SIEM sinks show it.
+
+Invariants: in each period, a user causes one immediate finding, and one more that counts the rest. A node sends at most
+one event in EVENT_SECONDS to the control group, which keeps one for each user and quarter of an hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.detectors import Detector
+from dwd.features.intrusion.core.lockouts import Allowance, Subject, is_allowed
+from dwd.features.intrusion.detection_log import ACTION
+from dwd.features.sql.core.findings import InjectionFinding, Technique
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.events import Proposing, record
+from dwd.meta.records import CALL_SECONDS
+from dwd.net.middleware.request import Request
+from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.worker import Progress
+
+PERIOD_SECONDS = 60.0
+EVENT_SECONDS = 5.0
+EVENT_KEPT_MS = 15 * 60 * 1000
+USERS_MAX = 64
+"""At most this many users get findings in a period. The queries of others are still recorded in the audit log."""
+
+_SEEN = counter(
+    "dwd.sql.suspicious",
+    "Queries in which the injection watch found something, by the first technique that it found",
+    "{query}",
+    labels=("technique",),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.sql")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Told:
+    """A user's first finding in this period, and how many followed it."""
+
+    act: AuditEvent
+    more: int = 0
+
+
+class InjectionReporter:
+    """Reports the findings of one node. As a worker it sends the events and ends the periods."""
+
+    name = "sql.watch"
+    idle_seconds = EVENT_SECONDS
+
+    def __init__(
+        self, trail: AuditLog, meta: Proposing, allowances: Callable[[], Iterable[Allowance]], clock: Clock
+    ) -> None:
+        self._trail, self._meta, self._allowances, self._clock = trail, meta, allowances, clock
+        self._told: dict[str, _Told] = {}
+        self._period_began = clock.monotonic()
+        self._events: dict[str, RecordEvent] = {}
+        """Each user's event that the control group does not have yet."""
+        for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
+            _SEEN.add(0, technique=technique.value)
+
+    def leaves_alone(self, request: Request) -> bool:
+        """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""
+        caller = Subject(who=request.who, credential=request.credential, place=cidrs_of(request.address)[0])
+        return is_allowed(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())
+
+    def report(self, request: Request, findings: tuple[InjectionFinding, ...], *, refused: bool) -> None:
+        """Reports one query, without the names or values of its parameters."""
+        _SEEN.add(1, technique=findings[0].technique.value)
+        user = request.who
+        if user in self._told:
+            self._told[user].more += 1
+        elif len(self._told) < USERS_MAX:
+            places = {(one.technique.value, "a parameter" if one.parameter else "the text") for one in findings}
+            seen = ", ".join(f"{technique} in {place}" for technique, place in sorted(places))
+            act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
+            self._told[user] = _Told(act=act)
+            self._trail.note(act)
+            _log.warning("an attack was seen", detector=act.code, subject=user, seen=act.detail, answer=act.after)
+            if len(self._events) < USERS_MAX:
+                self._events.setdefault(user, _event(act, seen))
+
+    async def work(self) -> Progress:
+        if self._clock.monotonic() - self._period_began >= PERIOD_SECONDS:
+            self.close_period()
+        if user := next(iter(self._events), None):
+            await record(self._meta, self._events[user], deadline=self._clock.monotonic() + CALL_SECONDS)
+            del self._events[user]
+        return Progress.IDLE
+
+    def close_period(self) -> None:
+        """Records how many findings followed the first ones. The node calls it once more when it stops."""
+        for told in self._told.values():
+            if told.more:
+                detail = f"further queries look like SQL injection: count={told.more}"
+                self._trail.note(replace(told.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
+        self._told, self._period_began = {}, self._clock.monotonic()
+
+
+def _finding(request: Request, detail: str, now_ms: int, *, refused: bool) -> AuditEvent:
+    return AuditEvent(
+        at_ms=now_ms,
+        kind=Kind.SYSTEM,
+        outcome=Outcome.OK,
+        action=ACTION,
+        door=request.door,
+        user=request.who,
+        credential=request.credential,
+        address=request.address,
+        target=request.who,
+        request_id=request.id,
+        code=Detector.SQL_INJECTION.value,
+        after="refuse" if refused else "alert",
+        detail=detail,
+    )
+
+
+def _event(finding: AuditEvent, seen: str) -> RecordEvent:
+    return RecordEvent(
+        kind="sql.suspicious",
+        text=f"a query of {finding.user} looks like SQL injection: {seen}",
+        about=(finding.user,),
+        severity=Severity.WARNING,
+        by=finding.user,
+        key=f"sql.suspicious/{finding.user}/{finding.at_ms // EVENT_KEPT_MS}",
+    )

@@ -1,0 +1,89 @@
+"""One query on its way from the task that runs it to the door that takes its parts.
+
+A query has a task of its own, because its door may be stuck in writing to a slow client. It can so be stopped, and give
+up its worker and its slot, whatever the client does.
+
+Invariants: the door gets either a summary or an error, and nothing of a query that was stopped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import asynccontextmanager
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.answers import Part, Summary
+from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.ports import Requester
+from dwd.features.sql.service.history import Entry
+
+
+class OpenQuery:
+    """A query that waits or runs. Times are monotonic seconds. The request of `asker` is the query's own."""
+
+    def __init__(self, asker: Requester, statement: Statement, entry: Entry, now: float) -> None:
+        self.asker, self.statement, self.entry = asker, statement, entry
+        self.began = now
+        self.deadline = math.inf
+        self._offered: Part | None = None
+        self._outcome: Summary | DwError | None = None
+        self._news, self._taken = asyncio.Event(), asyncio.Event()
+        self._stopped_by: DwError | None = None
+        self._scope: asyncio.Timeout | None = None
+
+    async def parts(self) -> AsyncGenerator[Part, None]:
+        """Yields the parts to the door. Raises the error that ended the query."""
+        while self._outcome is None:
+            part, self._offered = self._offered, None
+            if part is None:
+                self._news.clear()
+                await self._news.wait()
+            else:
+                self._taken.set()
+                yield part
+        if isinstance(self._outcome, DwError):
+            try:
+                raise self._outcome
+            finally:
+                self._outcome = self._stopped_by = None  # the traceback refers to this query, and to the door's rows
+        yield self._outcome
+
+    async def hand(self, part: Part) -> None:
+        """Returns once the door has taken the part."""
+        if self._stopped_by is not None:
+            raise self._stopped_by
+        self._offered = part
+        self._taken.clear()
+        self._news.set()
+        await self._taken.wait()
+
+    def end(self, outcome: Summary | DwError) -> None:
+        for error in (outcome, self._stopped_by):
+            if isinstance(error, DwError):  # its frames hold rows, in a cycle that only a full collection would free
+                error.__traceback__ = error.__context__ = None
+        self._outcome, self._offered = outcome, None
+        self._news.set()
+
+    def stop(self, error: DwError) -> None:
+        """Has `stoppable` raise the error at once. The first reason counts."""
+        if self._stopped_by is None:
+            self._stopped_by, self._offered = error, None
+            if self._scope is not None:
+                self._scope.reschedule(asyncio.get_running_loop().time())
+
+    @asynccontextmanager
+    async def stoppable(self) -> AsyncIterator[None]:
+        """Cancels the work inside when `stop` is called, and raises its error."""
+        try:
+            if self._stopped_by is None:
+                async with asyncio.timeout(None) as self._scope:
+                    yield
+        except TimeoutError:
+            if self._stopped_by is None:
+                raise
+        finally:
+            self._scope = None
+        if self._stopped_by is not None:
+            raise self._stopped_by

@@ -1,0 +1,296 @@
+"""Takes each query of a node through its steps, whichever door it came by.
+
+    confirm the asker -> the seam -> delay after failures -> a slot -> the engine -> record
+
+Invariants: every query is recorded once, in the trail and in the history, before its door learns how it ended. Nothing
+that is recorded holds a literal of its text or the value of a parameter.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, NotFound, PermissionDenied
+from dwd.base.ids import NodeId
+from dwd.base.settings.declaration import Stored
+from dwd.base.units import format_bytes
+from dwd.features.sql.core.answers import Batch, Head, Part, Summary
+from dwd.features.sql.core.errors import Failure, sqlstate, stopping
+from dwd.features.sql.core.findings import InjectionFinding
+from dwd.features.sql.core.penalties import PAUSE_SECONDS_MAX, Penalties
+from dwd.features.sql.core.statements import Mode, Statement
+from dwd.features.sql.ports import Engine, Requester, Sources
+from dwd.features.sql.service import settings, telemetry
+from dwd.features.sql.service.history import Entry, State
+from dwd.features.sql.service.injection_reporter import InjectionReporter
+from dwd.features.sql.service.open_query import OpenQuery
+from dwd.features.sql.service.query_queue import QueryQueue
+from dwd.features.sql.service.settings import WatchAction
+from dwd.features.sql.service.shapes import first_word_of, shape_of
+from dwd.features.sql.service.unsent import EVICTED, UnsentRows
+from dwd.features.sql.service.usage import Usage
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect
+from dwd.runtime.observability import sampling, tracing
+from dwd.runtime.tasks import Tasks
+
+T = TypeVar("T")
+
+ACTION = "sql:Query"
+LOOK_SECONDS = 1.0
+"""How often the asker, the time and the settings of a query are checked."""
+HISTORY_MAX = 1_000
+INJECTION_WEIGHT = 4
+"""A query that the watch refuses counts as so many failed ones."""
+_ASKERS_FAULTS = (InvalidArgument, NotFound, PermissionDenied)
+_AFTER_PARSING = frozenset(
+    failure.code
+    for failure in (Failure.NO_SUCH_TABLE, Failure.NO_SUCH_COLUMN, Failure.NO_SUCH_FUNCTION, Failure.INVALID_QUERY)
+)
+_log = structlog.get_logger("dwd.sql")
+
+
+class QueryService:
+    """Implements `dwd.features.sql.ports.Queries`. `stored` tells the cluster's settings, and `tasks` owns the
+    queries.
+    """
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        engine: Engine,
+        sources: Callable[[Requester], Awaitable[Sources]],
+        stored: Callable[[], Stored],
+        middleware: Middleware,
+        usage: Usage,
+        suspicions: InjectionReporter,
+        tasks: Tasks,
+        clock: Clock,
+    ) -> None:
+        self._node, self._engine, self._sources, self._stored = node, engine, sources, stored
+        self._middleware, self._injections, self._tasks, self._clock = middleware, suspicions, tasks, clock
+        self.usage = usage
+        self._slots = QueryQueue(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
+        self._penalties, self._unsent = Penalties(), UnsentRows(clock)
+        self._open: dict[OpenQuery, asyncio.Task[None]] = {}
+        self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
+        """The queries that have ended last."""
+
+    @asynccontextmanager
+    async def run(self, asker: Requester, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
+        request = asker.request.next(ACTION, Effect.QUERY)
+        entry = Entry(
+            id=request.id,
+            user=request.who,
+            door=request.door.value,
+            address=request.address,
+            shape=shape_of(statement.text, parsed=False),
+            began_unix_ms=self._clock.unix_ms(),
+        )
+        run = OpenQuery(replace(asker, request=request), statement, entry, self._clock.monotonic())
+        task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
+        try:
+            async with aclosing(self._unsent.parts_of(run)) as parts:
+                yield parts
+        finally:
+            if not task.done():
+                run.stop(Failure.CANCELLED.error("the client has left the query"))
+                await asyncio.wait({task})
+
+    async def messages(
+        self, asker: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
+    ) -> AsyncGenerator[T, None]:
+        """Does `run` for a door whose own task must not be cancelled, because its client would not notice.
+
+        Another task holds each part, and the door only one of its messages. An eviction raises Busy.
+        """
+        handed = asyncio.Queue[tuple[T] | Exception | None]()
+
+        async def take() -> None:
+            try:
+                async with self.run(asker, statement) as parts:
+                    async for part in parts:
+                        for message in split(part):
+                            handed.put_nowait((message,))
+                            await handed.join()
+                handed.put_nowait(None)
+            except asyncio.CancelledError as cause:
+                handed.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
+            except Exception as error:  # noqa: BLE001 - the door raises it
+                handed.put_nowait(_told(error, asker.request.id).with_traceback(None))
+
+        task = self._tasks.spawn(take(), name="rows")
+        try:
+            while (found := await handed.get()) is not None:
+                if isinstance(found, Exception):
+                    raise found
+                yield found[0]
+                handed.task_done()
+        finally:
+            task.cancel()
+            await asyncio.wait({task})
+
+    def under_way(self) -> list[Entry]:
+        """Returns the queries that wait or run."""
+        return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
+
+    def readings(self) -> list[tuple[float, dict[str, str]]]:
+        """Feeds the gauge of open queries."""
+        running = self._slots.running
+        return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]
+
+    async def cancel(self, query: str, *, user: str = "") -> Entry | None:
+        """Ends the query of this id, and returns it. With `user`, it has to be theirs."""
+        for run, task in self._open.items():
+            if run.entry.id == query and user in {"", run.entry.user}:
+                run.stop(Failure.CANCELLED.error("the query was cancelled"))
+                await asyncio.wait({task})
+                return run.entry
+        return None
+
+    async def _carry_out(self, run: OpenQuery) -> None:
+        trace = sampling.begin_request(self._clock)
+        outcome: Summary | DwError = stopping()
+        try:
+            async with run.stoppable():
+                outcome = await self._answer(run)
+        except Exception as error:  # noqa: BLE001 - whatever it is, this asker gets an answer and others go on
+            outcome = _told(error, run.entry.id)
+        finally:
+            del self._open[run]
+            run.end(outcome)
+            self._record(run, outcome)
+            telemetry.ended(run.entry, trace, own_fault=not isinstance(outcome, (Summary, Busy, *_ASKERS_FAULTS)))
+
+    async def _answer(self, run: OpenQuery) -> Summary:
+        await self._look_at(run)
+        await self._middleware.admit(run.asker.request)
+        self._require_allowance(run)
+        watch = self._tasks.spawn(self._watch(run), name="watch")
+        try:
+            waiting = tracing.begin("sql.wait")
+            await self._delay(run.entry)
+            async with self._slots.held(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
+                if waiting is not None:
+                    waiting.end()
+                with tracing.span("sql.run"):
+                    return await self._execute(run)
+        finally:
+            watch.cancel()
+
+    async def _execute(self, run: OpenQuery) -> Summary:
+        entry, statement, limits = run.entry, run.statement, settings.limits_of(self._stored(), self._node)
+        entry.state = State.RUNNING
+        # The engine ends a query on time unless its client has stopped reading.
+        run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
+        self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
+        sources = replace(await self._sources(run.asker), charge=partial(self._charge, run))
+        async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
+            async for part in parts:
+                if isinstance(part, Summary):
+                    entry.rows = part.rows
+                    return part
+                if isinstance(part, Head):
+                    entry.shape = shape_of(statement.text, parsed=True)
+                await run.hand(part)
+                if isinstance(part, Batch):
+                    entry.rows += part.rows
+        raise InvariantViolation("the engine has ended an answer without a summary")
+
+    async def _watch(self, run: OpenQuery) -> None:
+        try:
+            while True:
+                await asyncio.sleep(LOOK_SECONDS)
+                await self._look_at(run)
+                await self._middleware.check_again(run.asker.request)
+        except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
+            run.stop(_told(error, run.entry.id))
+
+    async def _look_at(self, run: OpenQuery) -> None:
+        """Raises why the query may not go on."""
+        if self._clock.monotonic() >= run.deadline:
+            raise Failure.TIMEOUT.error("the time of the query ran out before its client had taken the rows")
+        await run.asker.confirm()
+        if not settings.ENABLED.of(self._stored(), node=self._node):
+            raise Failure.DISABLED.error("SQL is switched off on this node")
+
+    async def _delay(self, entry: Entry) -> None:
+        if (allowed := settings.FAILURES.of(self._stored())) is None:
+            return
+        if seconds := self._penalties.delay(entry.user, entry.address, self._clock.monotonic(), allowed=allowed):
+            telemetry.DELAYED.add()
+            if seconds > PAUSE_SECONDS_MAX:
+                error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed lately")
+                error.fields["retry_after_seconds"] = math.ceil(seconds)
+                raise error
+            await asyncio.sleep(seconds)
+
+    def _charge(self, run: OpenQuery, size: int) -> None:
+        run.entry.scanned_bytes += size
+        self.usage.charge(run.entry.user, scanned_bytes=size)
+        telemetry.SCANNED.add(size)
+        self._require_allowance(run)
+
+    def _require_allowance(self, run: OpenQuery) -> None:
+        allowance = settings.DAILY_BYTES.of(self._stored())
+        if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
+            raise Failure.ALLOWANCE.error(f"your queries have read the {format_bytes(allowance)} that a day allows")
+
+    def _judge(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
+        techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
+        if not findings or self._injections.leaves_alone(run.asker.request):
+            return
+        answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
+        refused = answer is WatchAction.REFUSE_ALL or (answer is WatchAction.REFUSE and in_text)
+        self._injections.report(run.asker.request, findings, refused=refused)
+        if refused:
+            place = "the text" if in_text else "a parameter"
+            raise Failure.INJECTION.error(f"{place} of the query looks like SQL injection: {', '.join(techniques)}")
+
+    def _record(self, run: OpenQuery, outcome: Summary | DwError) -> None:
+        entry, request = run.entry, run.asker.request
+        entry.seconds, entry.state = self._clock.monotonic() - run.began, State.DONE
+        if isinstance(outcome, DwError):
+            # Of a flood of refusals the trail keeps only the count.
+            request.refused = request.refused or isinstance(outcome, Busy)
+            request.fail(outcome)
+            entry.code, entry.state = outcome.code, State.REFUSED if request.refused else State.FAILED
+            if outcome.code in _AFTER_PARSING:
+                entry.shape = shape_of(run.statement.text, parsed=True)
+            elif outcome.code == Failure.SYNTAX.code:
+                entry.shape = first_word_of(entry.shape)
+            if outcome.code == Failure.CANCELLED.code:
+                entry.state = State.CANCELLED
+            elif isinstance(outcome, _ASKERS_FAULTS):
+                self._penalize(entry)
+        request.target, request.size = entry.shape, entry.scanned_bytes
+        request.notes += f"mode={run.statement.mode} parameters={len(run.statement.parameters)} rows={entry.rows}"
+        if entry.techniques:
+            request.notes += f" suspicious={','.join(entry.techniques)}"
+        self._middleware.finish(request)
+        self.history.append(entry)
+
+    def _penalize(self, entry: Entry) -> None:
+        if (allowed := settings.FAILURES.of(self._stored())) is not None:
+            weight = INJECTION_WEIGHT if entry.code == Failure.INJECTION.code else 1
+            self._penalties.fail(entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight)
+
+
+def _told(error: Exception, query: str) -> DwError:
+    """Returns the error for the asker, with its SQLSTATE. A bug is only logged."""
+    if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
+        _log.error("a query met a bug", query=query, exc_info=error)
+        return Failure.INTERNAL.error(f"the node failed unexpectedly; its log tells more under the id {query}")
+    error.fields["sqlstate"] = sqlstate(error)
+    return error

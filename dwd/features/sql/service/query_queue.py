@@ -1,0 +1,82 @@
+"""Limits the number of concurrent queries, and queues the others fairly.
+
+Invariants: the waiting user with the fewest running queries goes next. Among equals it is the one who has waited
+longest since their last turn. One user's queries start in order.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+from dwd.features.sql.core.errors import Failure
+
+USER_WAITING_MAX = 64
+CROWDED = 256
+"""With this many waiting, only a user with no waiting query may join. So a few users cannot fill the queue."""
+WAITING_MAX = 512
+
+
+class QueryQueue:
+    """The queue of one node. `sizes` returns the current concurrency limits for the node and for one user."""
+
+    def __init__(self, sizes: Callable[[], tuple[int, int]]) -> None:
+        self._sizes = sizes
+        self._held = Counter[str]()
+        self._lines: dict[str, deque[asyncio.Event]] = {}
+        """Each user's waiting queries. Whoever had a turn last comes last."""
+
+    @property
+    def running(self) -> int:
+        return self._held.total()
+
+    @property
+    def waiting(self) -> int:
+        return sum(map(len, self._lines.values()))
+
+    @asynccontextmanager
+    async def held(self, user: str, *, wait_seconds: float) -> AsyncIterator[None]:
+        """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
+        own = len(self._lines.get(user, ()))
+        if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
+            raise Failure.BUSY.error(f"{self.waiting} queries wait on this node, and {own} of them are yours")
+        turn = asyncio.Event()
+        self._lines.setdefault(user, deque()).append(turn)
+        try:
+            self._give_turns()
+            await self._wait(turn, user, wait_seconds)
+            yield
+        finally:
+            if turn.is_set():
+                self._held -= Counter([user])
+            else:
+                self._leave_line(user, turn)
+            self._give_turns()
+
+    async def _wait(self, turn: asyncio.Event, user: str, seconds: float) -> None:
+        try:
+            async with asyncio.timeout(seconds):
+                await turn.wait()
+        except TimeoutError:
+            if not turn.is_set():
+                running = f"this node runs {self.running} queries, and {self._held[user]} of them are yours"
+                raise Failure.BUSY.error(f"no slot came free within {seconds:g} s: {running}") from None
+
+    def _give_turns(self) -> None:
+        slots, user_slots = self._sizes()
+        while self._lines and self.running < slots:
+            user = min(self._lines, key=self._held.__getitem__)
+            if self._held[user] >= user_slots:
+                return
+            line = self._lines.pop(user)
+            line.popleft().set()
+            self._held[user] += 1
+            if line:
+                self._lines[user] = line
+
+    def _leave_line(self, user: str, turn: asyncio.Event) -> None:
+        self._lines[user].remove(turn)
+        if not self._lines[user]:
+            del self._lines[user]

@@ -1,0 +1,47 @@
+"""The metrics and the trace of queries."""
+
+from __future__ import annotations
+
+from dwd.features.sql.service.history import Entry, State
+from dwd.runtime.observability import sampling
+from dwd.runtime.observability.metrics import Audience, counter, gauge, histogram
+from dwd.runtime.observability.tracing import Attribute, Recording
+
+OPEN = gauge(
+    "dwd.sql.open", "Queries that wait for a slot or run", "{query}", labels=("state",), needed_by=Audience.ON_CALL
+)
+SCANNED = counter(
+    "dwd.sql.scanned", "Bytes that queries have read from objects and system tables", "By", needed_by=Audience.OWNERS
+)
+DELAYED = counter(
+    "dwd.sql.delayed",
+    "Queries that were delayed or turned away because too many of their user's had failed",
+    "{query}",
+    needed_by=Audience.ON_CALL,
+)
+_QUERIES = counter(
+    "dwd.sql.queries",
+    "Queries that have ended: done, failed, refused or cancelled",
+    "{query}",
+    labels=("door", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+_SECONDS = histogram(
+    "dwd.sql.seconds", "Time of the queries that were answered, with their waits", "s", needed_by=Audience.ON_CALL
+)
+
+
+def ended(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
+    """Counts a query, and ends its trace. `own_fault` says that the node failed it, and not its asker."""
+    _QUERIES.add(1, door=entry.door, outcome=entry.state.value)
+    if entry.state is State.DONE:
+        _SECONDS.record(entry.seconds)
+    if trace is not None:
+        told: dict[str, Attribute] = {
+            "dwd.door": entry.door,
+            "dwd.error": entry.code,
+            "dwd.sql.rows": entry.rows,
+            "dwd.sql.scanned_bytes": entry.scanned_bytes,
+        }
+        error = entry.code if own_fault else ""
+        sampling.end_request(trace, "sql.query", told, request_id=entry.id, error=error, body_bytes=entry.scanned_bytes)

@@ -1,0 +1,123 @@
+"""Charges each user for the queries and bytes of each day, on all nodes together.
+
+Each run of a daemon keeps one record a day in control, named "DAY/RUN", and nobody else writes it. It holds totals,
+so writing it twice does no harm. A user's charge is the sum over all records of the day.
+
+Hazard: a node learns of the others' charges up to SAVE_SECONDS late, and a crash loses that much of its own.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from dwd.base.clock import Clock
+from dwd.base.units import DAY_MS
+from dwd.meta.records import RecordBackend, RecordCopy, Records
+from dwd.runtime.worker import Progress
+
+KIND = "sql.usage"
+SAVE_SECONDS = 10.0
+DAYS_KEPT = 31
+USERS_MAX = 2_000
+OTHERS = "others"
+"""Beyond USERS_MAX users in a day, a node charges the further ones together under this name."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Charge:
+    queries: int = 0
+    scanned_bytes: int = 0
+
+    def add(self, other: Charge) -> None:
+        self.queries += other.queries
+        self.scanned_bytes += other.scanned_bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Charges:
+    """What one run of a daemon has charged on one day."""
+
+    users: dict[str, Charge]
+
+
+class Usage:
+    """Keeps the charges of one node. As a worker it saves what has changed, so an idle node writes nothing."""
+
+    name = "sql.usage"
+    idle_seconds = SAVE_SECONDS
+
+    def __init__(self, meta: RecordBackend, copy: RecordCopy, clock: Clock) -> None:
+        self._records = Records(KIND, Charges, meta=meta, clock=clock)
+        self._copy, self._clock = copy, clock
+        self._run = secrets.token_hex(8)
+        self._own: dict[str, Charges] = {}
+        """What this run has charged on each day."""
+        self._unsaved: set[str] = set()
+        self._trimmed_on = ""
+        self._summed: object = None
+        self._elsewhere = Counter[str]()
+        """The bytes of each user in the records `_summed`, without those of this run."""
+
+    def charge(self, user: str, *, queries: int = 0, scanned_bytes: int = 0) -> None:
+        day = self._day()
+        users = self._own.setdefault(day, Charges(users={})).users
+        users.setdefault(_account(users, user), Charge()).add(Charge(queries=queries, scanned_bytes=scanned_bytes))
+        self._unsaved.add(day)
+
+    def bytes_today(self, user: str) -> int:
+        """Returns what all nodes have charged the user today, by this node's copy of control."""
+        day = self._day()
+        if (rows := self._copy.records(f"{KIND}/{day}/")) is not self._summed:
+            self._summed, self._elsewhere = rows, Counter()
+            for kept in self._records.known(self._copy, f"{day}/"):
+                if not self._is_own(kept.name):
+                    self._elsewhere.update({name: one.scanned_bytes for name, one in kept.value.users.items()})
+        users = self._own[day].users if day in self._own else {}
+        return self._elsewhere[user] + users.get(_account(users, user), Charge()).scanned_bytes
+
+    async def report(self, days: int) -> dict[tuple[str, str], Charge]:
+        """Returns the charges of the last days, by day and user. Raises what reading control raises."""
+        sums = defaultdict[tuple[str, str], Charge](Charge)
+        for day in map(self._day, range(min(days, DAYS_KEPT))):
+            saved = [kept async for kept in self._records.each(f"{day}/")]
+            own = [self._own[day]] if day in self._own else []
+            for charges in (*own, *(kept.value for kept in saved if not (own and self._is_own(kept.name)))):
+                for user, charge in charges.users.items():
+                    sums[day, user].add(charge)
+        return sums
+
+    async def work(self) -> Progress:
+        if not self._unsaved:
+            return Progress.IDLE
+        await self.save()
+        today = self._day()
+        if self._trimmed_on != today:
+            oldest = self._day(DAYS_KEPT - 1)
+            for name in [kept.name async for kept in self._records.each() if kept.name < oldest]:
+                await self._records.remove(name)
+            self._own = {day: charges for day, charges in self._own.items() if day >= oldest}
+            self._trimmed_on = today
+        return Progress.IDLE
+
+    async def save(self) -> None:
+        """Writes the days that have changed. Raises what proposing raises, and then tries them again next time."""
+        for day in sorted(self._unsaved):
+            self._unsaved.discard(day)
+            try:
+                await self._records.put(f"{day}/{self._run}", self._own[day])
+            except BaseException:
+                self._unsaved.add(day)
+                raise
+
+    def _is_own(self, name: str) -> bool:
+        return name.endswith(self._run)
+
+    def _day(self, days_ago: int = 0) -> str:
+        return datetime.fromtimestamp((self._clock.unix_ms() - days_ago * DAY_MS) // 1000, UTC).date().isoformat()
+
+
+def _account(users: dict[str, Charge], user: str) -> str:
+    return user if user in users or len(users) < USERS_MAX else OTHERS

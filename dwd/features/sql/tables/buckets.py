@@ -1,0 +1,60 @@
+"""The table `buckets`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable
+
+from dwd.features.sql.core.pages import Row
+from dwd.features.sql.core.ranges import holds
+from dwd.features.sql.core.scans import Scan
+from dwd.features.sql.tables.access import Right, ScanAccess
+from dwd.meta.records import CALL_SECONDS
+from dwd.meta.usage import usage
+from dwd.objects.access.actions import Action
+from dwd.objects.authorisation import visit
+from dwd.objects.buckets import buckets
+from dwd.objects.context import Context
+from dwd.objects.values import BucketInfo
+
+PAGE_BUCKETS = 100
+USAGE = ("object_count", "size", "stored_size")
+FOR_OPERATORS = (*USAGE, "profile", "compression")
+"""S3 has no call that tells these."""
+_ACTIONS = {
+    "versioning": Action.GET_BUCKET_VERSIONING,
+    "object_lock": Action.GET_BUCKET_OBJECT_LOCK_CONFIGURATION,
+    "encryption": Action.GET_ENCRYPTION_CONFIGURATION,
+}
+
+
+async def bucket_rows(context: Context, gate: ScanAccess, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    """Raises PermissionDenied where a bucket's policy hides a column even from its owner."""
+    async with gate.passing(Right.LIST_BUCKETS):
+        every = await buckets(context, gate.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+    names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
+    for start in range(0, len(every), PAGE_BUCKETS):
+        deadline = context.clock.monotonic() + CALL_SECONDS
+        page = [one for one in every[start : start + PAGE_BUCKETS] if gate.reaches(one.name) and holds(names, one.name)]
+        for info in page if actions else ():
+            at = await visit(context, gate.caller, info.name, deadline=deadline)
+            for action in actions:
+                at.require(action)
+        sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}
+        if not set(USAGE).isdisjoint(scan.columns):
+            async for held in usage(context.meta, sums, deadline=deadline):
+                for column, amount in zip(USAGE, (held.objects, held.bytes, held.stored), strict=True):
+                    sums[held.bucket][column] += amount
+        yield [{**_row(info), **sums[info.name]} for info in page]
+
+
+def _row(info: BucketInfo) -> Row:
+    return {
+        "name": info.name,
+        "owner": info.owner,
+        "created": info.created_unix_ms,
+        "versioning": info.versioning.name.lower(),
+        "object_lock": info.locks,
+        "encryption": info.encryption.mode.value,
+        "profile": info.policy.profile,
+        "compression": info.compression,
+    }

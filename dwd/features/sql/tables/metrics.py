@@ -1,0 +1,126 @@
+"""The table `metrics`: one metric after the other, newest first.
+
+Invariant: the step of a row depends on its age alone. So a filter chooses rows, and never changes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import DAY_SECONDS
+from dwd.features.metrics import catalogue
+from dwd.features.metrics.resolutions import RESOLUTIONS
+from dwd.features.sql.core.pages import Row
+from dwd.features.sql.core.ranges import holds
+from dwd.features.sql.core.scans import Scan
+from dwd.features.sql.tables.nodes import silent
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.query import NODE, Answer, MetricHistory, Query, Read, Span
+
+MINUTES, HOURS = RESOLUTIONS[1:]
+MINUTES_SECONDS = MINUTES.kept - DAY_SECONDS
+POINTS_A_CALL = 360
+CALL_SECONDS = 8.0
+_OF_METRIC = frozenset({"name", "kind"})
+_OF_SERIES = _OF_METRIC | {"node", "labels"}
+"""A query that wants only the distinct values of these gets one row for each series."""
+_READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
+    "counter": {"value": (Read.RATE, 0), "increase": (Read.INCREASE, 0)},
+    "gauge": {"value": (Read.MEAN, 0), "min": (Read.MIN, 0), "max": (Read.MAX, 0)},
+    "histogram": {
+        "increase": (Read.INCREASE, 0),
+        "value": (Read.MEAN, 0),
+        "p50": (Read.QUANTILE, 0.5),
+        "p99": (Read.QUANTILE, 0.99),
+    },
+}
+"""How each column of each kind is read. The first is always read, and a row exists where it has a value."""
+
+
+async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    """Raises Unavailable if a node that the filter admits does not answer."""
+    names, now_ms = scan.ranges("name"), clock.unix_ms()
+
+    async def ask(queries: Iterable[Query], span: Span) -> Answer:
+        answer = await history.ask(tuple(queries), span, clock.monotonic() + CALL_SECONDS)
+        if missing := [node for node in answer.unreachable if holds(scan.ranges("node"), node)]:
+            raise silent(missing)
+        return answer
+
+    for instrument in (one for one in metrics.instruments() if holds(names, one.name)):
+        queries = _queries(instrument, scan)
+        first = next(iter(queries.values()))
+        if scan.distinct and _OF_SERIES.issuperset(scan.columns):
+            span = _one_window(HOURS.step if _OF_METRIC.issuperset(scan.columns) else HOURS.kept, now_ms)
+            if not (answer := await ask([first], span)).results[0]:
+                answer = await ask([first], span := _one_window(HOURS.kept, now_ms))
+            yield _rows(instrument, list(queries), span, answer)
+            continue
+        waiting, in_gap = list(spans(*scan.period(), now_ms=now_ms))[::-1], False
+        while waiting:
+            span = waiting.pop()
+            try:
+                answer = await ask(queries.values(), span)
+            except InvalidArgument:  # the metric has too many series for so many points
+                if span.points == 1:
+                    raise
+                waiting += _halves(span)
+                continue
+            yield _rows(instrument, list(queries), span, answer)
+            if waiting and not answer.results[0] and not in_gap:  # one look may spare asking for each older span
+                older = _one_window(HOURS.kept, waiting[-1].end_unix_ms)
+                waiting = waiting if (await ask([first], older)).results[0] else []
+            in_gap = not answer.results[0]
+
+
+def _one_window(seconds: int, until_ms: int) -> Span:
+    """Returns a single point, which tells of all minutes that have ended in so many seconds."""
+    return Span(step_seconds=seconds, end_unix_ms=until_ms - until_ms % (MINUTES.step * 1000))
+
+
+def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
+    """Yields the times of all rows from `since_ms` up to, but without, `until_ms`. The newest come first."""
+    now = now_ms // 1000
+    border = (now - MINUTES_SECONDS) // HOURS.step * HOURS.step
+    for step, oldest, newest in ((MINUTES.step, border + 1, now), (HOURS.step, now - HOURS.kept, border)):
+        first, last = max(oldest, -(-since_ms // 1000)), min(newest, (until_ms - 1) // 1000) // step * step
+        for end in range(last, first - 1, -step * POINTS_A_CALL):
+            seconds = min(POINTS_A_CALL - 1, (end - first) // step) * step
+            yield Span(seconds=seconds, step_seconds=step, end_unix_ms=end * 1000)
+
+
+def _halves(span: Span) -> tuple[Span, Span]:
+    """Returns the older half, and the newer one."""
+    newer = span.points // 2 * span.step
+    older = replace(span, seconds=span.seconds - newer, end_unix_ms=span.end_unix_ms - newer * 1000)
+    return older, replace(span, seconds=newer - span.step)
+
+
+def _queries(instrument: metrics.Instrument, scan: Scan) -> dict[str, Query]:
+    by = (*instrument.labels, *catalogue.ADDED_LABELS, NODE)
+    return {
+        column: Query(metric=instrument.name, read=read, quantile=quantile, by=by)
+        for number, (column, (read, quantile)) in enumerate(_READS[catalogue.kind(instrument)].items())
+        if not number or column in scan.columns
+    }
+
+
+def _rows(instrument: metrics.Instrument, columns: list[str], span: Span, answer: Answer) -> Iterator[Row]:
+    read = [{frozenset(one.labels.items()): one.values for one in result} for result in answer.results]
+    for series in answer.results[0]:
+        labels = dict(series.labels)
+        same: Row = {
+            "name": instrument.name,
+            "node": labels.pop(NODE),
+            "labels": labels,
+            "kind": catalogue.kind(instrument),
+            "seconds": span.step,
+        }
+        values = [one.get(frozenset(series.labels.items())) for one in read]
+        for point in reversed(range(span.points)):
+            if series.values[point] is not None:
+                numbers = {column: found[point] for column, found in zip(columns, values, strict=True) if found}
+                yield {**same, **numbers, "time": answer.times_ms[point]}

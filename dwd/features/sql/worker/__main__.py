@@ -1,0 +1,31 @@
+"""Runs the template. The daemon starts it:
+`python -m dwd.features.sql.worker VERSION DESCRIPTOR DIRECTORY LOW_PRIORITY`.
+
+Hazard: a daemon of any release may start this file after an upgrade. The first argument must therefore never change.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+from pathlib import Path
+
+from dwd.base.version import VERSION
+from dwd.features.sql.worker.sandbox import leave_network
+
+if __name__ == "__main__":
+    if sys.argv[1] != VERSION:
+        sys.exit(f"dwd {sys.argv[1]} cannot run queries with the installed dwd {VERSION}: restart the daemon")
+    os.environ.clear()
+    # Arrow's own allocators start a thread, which a fork loses, and keep what was freed, which counts against a query.
+    os.environ.update(JE_ARROW_MALLOC_CONF="background_thread:false", ARROW_DEFAULT_MEMORY_POOL="system")
+    isolated = leave_network()
+
+    from dwd.features.sql.worker.preload import preload
+    from dwd.features.sql.worker.template import Template
+
+    preload()
+    os.environ.clear()
+    control = socket.socket(fileno=int(sys.argv[2]))
+    Template(control, Path(sys.argv[3]), isolated=isolated, low_priority=sys.argv[4] == "1").serve()

@@ -1,0 +1,129 @@
+"""Keeps DuckDB from changing a parameter to fit the type of its context.
+
+DuckDB casts a string to the type of the other operand, so "2.5" becomes 3 beside an integer, and an instant loses its
+time beside a date. Such a parameter gets a type that holds its value, or it is refused.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import replace
+from decimal import Decimal
+
+import duckdb
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Dialect, Value
+from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.worker.syntax.expressions import call, digits_of, operands
+from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
+
+DIGITS_MAX = 38
+NUMBER = re.compile(r"\s*+[+-]?(\d[\d_]*+\.?[\d_]*+|\.\d++)([eE][+-]?\d{1,4})?\s*+", re.ASCII)
+_INSTANT = re.compile(r"\s*+\d{4}[-/]\d\d?[-/]\d\d?[T ]++\d")
+_RESOLUTIONS = {"DATE": 86_400_000_000, "TIMESTAMP_S": 1_000_000, "TIMESTAMP_MS": 1000}
+_RESOLUTIONS |= {"TIMESTAMP": 1, "TIMESTAMP_NS": 1}
+"""The microseconds between two values of each type without a time zone."""
+_TEXT = frozenset({"", "VARCHAR"})
+_EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
+
+
+def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checked, dialect: Dialect) -> Checked:
+    """Raises sql.invalid_parameter where no type would keep a value."""
+    at_risk = {name for name, value in checked.values.items() if _decimals(value) or _is_instant(value)}
+    if not at_risk:
+        return checked
+    typed, values = TypedTree(connection, checked), dict(checked.values)
+    for name, uses in _uses(typed, at_risk).items():
+        value = values[name]
+        if _is_instant(value):
+            values[name] = _exact_instant(connection, name, str(value), [kind for kind, _ in uses], dialect)
+        else:
+            values[name] = _exact_number(name, value, uses)
+    return replace(checked, values=values)
+
+
+def _uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
+    """Returns for each use of a parameter the type to which a string would be cast there, and the node around it."""
+    uses = defaultdict(list)
+    for parent, _ in typed.scopes.order:
+        columns = zip(*parent["values"], strict=False) if parent.get("type") == "EXPRESSION_LIST" else ()
+        for node in [call("list_value", *column) for column in columns] or [parent]:
+            given = operands(node) if "class" in node or "limit" in node or "offset" in node else ()
+            found = [one for one in (*given, *node.get("select_list", ())) if one.get("identifier") in names]
+            kinds = ["BIGINT" if _counts_rows(node) else ""] * len(found)
+            values = [typed.values[one["identifier"]] for one in found]
+            is_cast = any(isinstance(one, str if _compares(node) else str | Decimal) for one in values)
+            if is_cast and node.get("class", "CAST") != "CAST":
+                kinds = typed.implicit_casts(node, found)
+            for one, kind in zip(found, kinds, strict=True):
+                uses[one["identifier"]].append((kind, node))
+    return uses
+
+
+def _exact_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> Value:
+    decimals, exact = _decimals(value), value
+    for kind, node in uses:
+        element = kind.rstrip("[]")
+        width, scale = digits_of(element)
+        if (width or element in INTEGERS) and decimals > scale:
+            is_too_wide = width - scale + decimals > DIGITS_MAX and not _compares(node)
+            stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_also_text(uses))
+            if _counts_rows(node) or is_too_wide or stays_text:
+                raise _changed(name, kind)
+            exact = Decimal(value) if isinstance(value, str) else value
+    return exact
+
+
+def _exact_instant(
+    connection: duckdb.DuckDBPyConnection, name: str, text: str, kinds: list[str], dialect: Dialect
+) -> Value:
+    for kind in sorted(_RESOLUTIONS.keys() & kinds):
+        if kind == "DATE" and dialect is Dialect.POSTGRES:
+            continue  # PostgreSQL reads the date alone, and node-postgres sends every date with a time
+        both = "SELECT epoch_us(try_cast($1 AS TIMESTAMPTZ)), epoch_us(try_cast($1 AS TIMESTAMP))"
+        ((instant, local),) = connection.execute(both, [text]).fetchall()
+        # PostgreSQL's drivers send local times with an offset, and rely on the server to ignore it.
+        meant = local if dialect is Dialect.POSTGRES else instant
+        if meant is not None and (meant != local or meant % _RESOLUTIONS[kind]):
+            if _TEXT.isdisjoint(kinds):
+                with suppress(OverflowError):
+                    return (_EPOCH + dt.timedelta(microseconds=meant)).replace(tzinfo=None)
+            raise _changed(name, kind)
+    return text
+
+
+def _decimals(value: Value) -> int:
+    """Returns how many digits a number, or a list of numbers as text, needs after its point."""
+    if isinstance(value, str) and value.lstrip().startswith("["):
+        return max(map(_decimals, re.split(r"""[][,'"]""", value)))
+    if not isinstance(value, str | float | Decimal) or not NUMBER.fullmatch(str(value)):
+        return 0
+    return len(f"{Decimal(str(value)):f}".partition(".")[2].rstrip("0"))
+
+
+def _is_instant(value: Value) -> bool:
+    return isinstance(value, str) and bool(_INSTANT.match(value))
+
+
+def _is_also_text(uses: list[tuple[str, Node]]) -> bool:
+    return any(
+        kind in _TEXT and node["type"] not in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"} for kind, node in uses
+    )
+
+
+def _compares(node: Node) -> bool:
+    return node.get("class") in {"COMPARISON", "BETWEEN"}
+
+
+def _counts_rows(node: Node) -> bool:
+    return node.get("type") == "LIMIT_MODIFIER" and "PERCENT" not in node.get("limit_type", "")
+
+
+def _changed(name: str, kind: str) -> DwError:
+    hint = "send a value of that type, or cast the parameter to the type that you mean"
+    return Failure.INVALID_PARAMETER.error(f"the parameter ${name:.80} would be changed to fit {kind}", hint=hint)

@@ -1,0 +1,143 @@
+"""The daemon, as a worker sees it. Every call blocks, and any thread may make it.
+
+A question that the daemon refuses gets no reply: the daemon ends the query with its own error, and kills the worker.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle  # nosec B403 - for the order, which comes from the daemon
+import queue
+import socket
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import NoReturn
+
+from dwd.base.errors import DwError
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import format_bytes
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.frames import (
+    HEADER,
+    LANE_BYTES_MAX,
+    LINE_BYTES_MAX,
+    RANGE,
+    RANGE_BYTES_MAX,
+    Failed,
+    Found,
+    Kind,
+    WorkerTask,
+)
+
+TEXT_CHARACTERS_MAX = 1500
+"""A message, a hint and an origin are cut to this length, because DuckDB quotes whole values in its messages."""
+_WHAT = {
+    Kind.BATCH: "a row of the result",
+    Kind.HEAD: "the list of the result's columns",
+    Kind.DONE: "the plan",
+    Kind.FIND: "a pattern",
+    Kind.SCAN: "the filter of a system table",
+}
+
+
+class Daemon:
+    """The worker's ends of its line and its lanes."""
+
+    def __init__(self, line: socket.socket, lanes: Sequence[socket.socket]) -> None:
+        self.options_hint = ""
+        """Says where the options of this query's files go. It follows each hint that advises one."""
+        self._line = line
+        self._telling = threading.Lock()
+        self._lanes: queue.SimpleQueue[socket.socket] = queue.SimpleQueue()
+        for lane in lanes:
+            self._lanes.put(lane)
+
+    def order(self) -> WorkerTask:
+        _, _, length = _header(self._line)
+        # nosemgrep: eval - the daemon can already do all that this process can
+        order: WorkerTask = pickle.loads(_exactly(self._line, length))  # noqa: S301 - as above
+        return order
+
+    def tell(self, kind: Kind, payload: bytes | memoryview = b"", number: int = 0) -> None:
+        """Sends a frame of the answer. It waits while the caller is behind."""
+        with self._telling:
+            _send(self._line, kind, payload, number, LINE_BYTES_MAX[kind])
+
+    def fail(self, error: DwError, origin: str = "") -> NoReturn:
+        """Ends the query with this error. DuckDB would turn an error that is raised in its callbacks into text."""
+        message, hint, origin = (_short(text) for text in (error.message, error.hint, origin))
+        if self.options_hint and " => " in hint:
+            hint = _short(f"{hint}; {self.options_hint}")
+        kind = type(error).__name__
+        failed = Failed(kind=kind, code=error.code, message=message, hint=hint, fields=error.fields, origin=origin)
+        self.tell(Kind.FAILED, to_json(failed))
+        os._exit(0)
+
+    def find(self, pattern: str) -> tuple[File, ...]:
+        with self._asking(Kind.FIND, pattern.encode()) as (lane, _, _, length):
+            return from_json(Found, _exactly(lane, length)).files
+
+    def read(self, path: str, offset: int, length: int) -> bytes:
+        """Returns a range of a file. It is shorter only at the file's end."""
+        pieces = []
+        for start in range(offset, offset + length, RANGE_BYTES_MAX):
+            wanted = min(RANGE_BYTES_MAX, offset + length - start)
+            with self._asking(Kind.READ, RANGE.pack(start, wanted) + path.encode()) as (lane, _, _, given):
+                pieces.append(_exactly(lane, given))
+            if given < wanted:
+                break
+        return b"".join(pieces)
+
+    def scan(self, request: bytes) -> Iterator[bytes]:
+        """Returns the pages of a system table. Each is made only when it is asked for."""
+        with self._asking(Kind.SCAN, request) as (_, _, scan, _):
+            pass
+        while True:
+            with self._asking(Kind.NEXT, b"", scan) as (lane, kind, _, length):
+                page = _exactly(lane, length)
+            if kind == Kind.EXHAUSTED:
+                return
+            yield page
+
+    @contextmanager
+    def _asking(self, kind: Kind, payload: bytes, number: int = 0) -> Iterator[tuple[socket.socket, int, int, int]]:
+        """Gives the lane and the header of the reply, whose payload is still to be read."""
+        lane = self._lanes.get()
+        try:
+            _send(lane, kind, payload, number, LANE_BYTES_MAX[kind])
+            yield lane, *_header(lane)
+        except DwError as error:
+            self.fail(error)
+        self._lanes.put(lane)
+
+
+def _short(text: str) -> str:
+    text = text if len(text) <= TEXT_CHARACTERS_MAX else f"{text[:TEXT_CHARACTERS_MAX]}..."
+    return text.encode(errors="replace").decode()
+
+
+def _send(end: socket.socket, kind: Kind, payload: bytes | memoryview, number: int, bytes_max: int) -> None:
+    if len(payload) > bytes_max:
+        raise Failure.TOO_LONG.error(
+            f"{_WHAT.get(kind, 'a part of the query')} is larger than {format_bytes(bytes_max)}", hint="ask for less"
+        )
+    end.sendall(HEADER.pack(kind, number, len(payload)))
+    if payload:
+        end.sendall(payload)
+
+
+def _header(end: socket.socket) -> tuple[int, int, int]:
+    kind, number, length = HEADER.unpack(_exactly(end, HEADER.size))
+    return kind, number, length
+
+
+def _exactly(end: socket.socket, length: int) -> bytes:
+    data = b""
+    while len(data) < length:  # only a signal makes it go round again
+        piece = end.recv(length - len(data), socket.MSG_WAITALL)
+        if not piece:
+            os._exit(0)
+        data += piece
+    return data

@@ -1,0 +1,71 @@
+"""An Arrow IPC stream, in types that every reader of Arrow knows."""
+
+from __future__ import annotations
+
+import io
+
+import duckdb
+import pyarrow as pa
+from duckdb import CaseExpression, ConstantExpression, DuckDBPyRelation, Expression, FunctionExpression
+from duckdb.sqltypes import VARCHAR, DuckDBPyType
+
+from dwd.features.sql.worker.encoders.base import columns_of, with_leaves
+
+_AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
+"""Arrow would drop the zone, show DuckDB's inner form, repeat a dictionary, or overflow where nothing can check it."""
+_HOURS_MAX = 2_562_046
+"""Arrow counts the time of an interval in 64 bits of nanoseconds."""
+_AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
+"""Arrow would wrap a value of 39 digits round in silence. The cast refuses it."""
+
+
+class ArrowEncoder:
+    """Sums of integers are DECIMAL(38,0)."""
+
+    _selected: DuckDBPyRelation
+
+    def __init__(self) -> None:
+        self._sink = io.BytesIO()
+        self._names: list[str] = []
+        self._writer: pa.RecordBatchStreamWriter | None = None
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        self._names = relation.columns
+        self._selected = relation.project(*map(_exact, columns_of(relation), relation.types))
+        return self._selected
+
+    def encode(self, batch: pa.RecordBatch) -> bytes:
+        named = batch.rename_columns(self._names)
+        self._writer = self._writer or pa.ipc.new_stream(self._sink, named.schema)
+        self._writer.write_batch(named)
+        return self._written()
+
+    def finish(self) -> bytes:
+        if self._writer is None:
+            empty = self._selected.limit(0).to_arrow_table().rename_columns(self._names)
+            self._writer = pa.ipc.new_stream(self._sink, empty.schema)
+        self._writer.close()
+        return self._written()
+
+    def _written(self) -> bytes:
+        written = self._sink.getvalue()
+        self._sink.seek(0)
+        self._sink.truncate()
+        return written
+
+
+def _exact(column: Expression, kind: DuckDBPyType) -> Expression:
+    if kind.id == "interval":
+        too_long = FunctionExpression("abs", FunctionExpression("hour", column)) > ConstantExpression(_HOURS_MAX)
+        refusal = ConstantExpression("an interval has more hours than Arrow can hold; cast it to VARCHAR")
+        return CaseExpression(too_long, FunctionExpression("error", refusal)).otherwise(column)
+    portable = with_leaves(kind, _portable)
+    return column if str(portable) == str(kind) else column.cast(portable)
+
+
+def _portable(kind: DuckDBPyType) -> DuckDBPyType:
+    if kind.id in _AS_TEXT:
+        return VARCHAR
+    if kind.id in _AS_DECIMAL:
+        return duckdb.decimal_type(38, 0)
+    return kind

@@ -1,0 +1,108 @@
+"""JSON and CSV. DuckDB turns each value into text, and Arrow escapes the texts and joins them into lines.
+
+DuckDB could write whole lines, but it needs ten times a value's size for that, and Arrow needs twice.
+
+Source: RFC 8259, RFC 4180.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from duckdb import DuckDBPyRelation, Expression, FunctionExpression
+from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
+
+from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, joined, with_leaves
+
+_TEXTS = frozenset({"varchar", "blob"})
+_ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
+"""The backslash comes first, because the other escapes bring their own."""
+_STRING_OR_NOT_FINITE = re.compile(r'("(?>[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
+_NEEDS_QUOTES = r'^$|[",\r\n]'
+"""An empty text is quoted, which tells it from NULL."""
+
+
+class JsonEncoder:
+    """Integers and decimals keep all their digits. NaN, the infinities and values of the type JSON are strings."""
+
+    def __init__(self) -> None:
+        self._texts: list[bool] = []
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        self._texts = [kind.id in _TEXTS for kind in relation.types]
+        return relation.project(*map(_as_json, columns_of(relation), relation.types))
+
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        pieces: list[Values] = []
+        for column, is_text in zip(batch.columns, self._texts, strict=True):
+            pieces.append("," if pieces else "[")
+            pieces += _quoted(_escaped(column), pc.is_valid(column)) if is_text else [finite(column)]
+        return joined([*pieces, "]\n"], null="null")
+
+    def finish(self) -> bytes:
+        return b""
+
+
+class CsvEncoder:
+    """Each value is written as a cast to VARCHAR gives it."""
+
+    def __init__(self) -> None:
+        self._names = b""
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        self._names = bytes(_records([pa.array([name], pa.string()) for name in relation.columns], ""))
+        return relation.project(*(column.cast(VARCHAR) for column in columns_of(relation)))
+
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        names = self.finish().decode()  # they go in with the first row, so that its bytes are not copied again
+        return _records(batch.columns, pa.array([names, *[""] * (batch.num_rows - 1)], pa.string()) if names else "")
+
+    def finish(self) -> bytes:
+        names, self._names = self._names, b""
+        return names
+
+
+def _as_json(column: Expression, kind: DuckDBPyType) -> Expression:
+    if kind.id in _TEXTS:
+        return column.cast(VARCHAR)
+    # DuckDB would round the numbers inside a JSON value, and write the FLOAT 0.1 as 0.10000000149011612.
+    as_text = with_leaves(kind, lambda leaf: VARCHAR if leaf.id in {"float", "varchar"} else leaf)
+    widened = with_leaves(kind, lambda leaf: {"float": DOUBLE, "varchar": VARCHAR}.get(leaf.id, leaf))
+    return FunctionExpression("to_json", column if str(as_text) == str(kind) else column.cast(as_text).cast(widened))
+
+
+def _escaped(texts: Values) -> Values:
+    if pc.any(pc.match_substring_regex(texts, r'["\\\x00-\x1f]')).as_py():
+        for character, escape in _ESCAPES.items():
+            if pc.any(pc.match_substring(texts, character)).as_py():
+                texts = pc.replace_substring(texts, character, escape)
+    return texts
+
+
+def finite(values: Values) -> Values:
+    """DuckDB writes NaN and Infinity bare, which JSON does not allow."""
+    if not pc.any(pc.match_substring_regex(values, "NaN|Infinity")).as_py():
+        return values
+    quoted = (
+        value and _STRING_OR_NOT_FINITE.sub(lambda found: found[1] or f'"{found[2]}"', value)
+        for value in values.to_pylist()
+    )
+    return pa.array(quoted, pa.string())
+
+
+def _records(columns: list[Values], before: Values) -> memoryview:
+    pieces: list[Values] = []
+    for column in columns:
+        matches: Values = pc.match_substring_regex(column, _NEEDS_QUOTES)
+        special = matches.fill_null(False)
+        pieces.append("," if pieces else before)
+        pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
+    return joined([*pieces, "\r\n"], null="")
+
+
+def _quoted(texts: Values, which: Values) -> list[Values]:
+    quotes = pc.if_else(which, '"', "")
+    return [quotes, texts, quotes]

@@ -1,0 +1,146 @@
+"""Runs a query that was checked and bound, and tells the daemon its columns, its rows or its plan."""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+import duckdb
+import pyarrow as pa
+from duckdb import DuckDBPyRelation, StatementType
+
+from dwd.base.json_form import to_json
+from dwd.base.units import MIB
+from dwd.features.sql.core.answers import Column, Head
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.frames import FRACTION_WHOLE, Kind
+from dwd.features.sql.core.statements import Mode, Value
+from dwd.features.sql.worker.encoders.choice import encoder_for
+from dwd.features.sql.worker.failures import advised_of_columns, explained
+from dwd.features.sql.worker.postgres.copy_rows import copy_encoder
+from dwd.features.sql.worker.query import Query
+
+BATCH_ROWS = 2048
+BATCH_BYTES = MIB
+FRACTION_SECONDS = 0.2
+_OFFSET = re.compile(r'[{,]"position":"([0-9]+)"')
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compiled:
+    """What DuckDB is given."""
+
+    text: str
+    values: Mapping[str, Value] = field(repr=False)
+    parameters: tuple[str, ...] = ()
+    """The names of the caller's parameters."""
+    parameter_types: Mapping[str, str] = field(default_factory=dict)
+    """PostgreSQL's names of the types that were inferred for open parameters."""
+    explain: Mode | None = None
+    """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
+    position: Callable[[int], int]
+    """Turns a byte offset into `text` into a position in the caller's text."""
+    scans: tuple[str, ...] = ()
+    """Lines that tell what is read of each system table. They stand before DuckDB's plan."""
+    table_columns: tuple[str, ...] = ()
+    """All columns of those tables, for the hint of an error."""
+    sampled: bool = False
+    """Files outside the sample may have further columns."""
+
+
+def answer(query: Query, compiled: Compiled) -> None:
+    mode, plan = query.statement.mode, ""
+    with _telling_fractions(query):
+        require_query(query.connection, compiled.text)
+        relation = _bound(query, compiled)
+        if mode in {Mode.EXPLAIN, Mode.ANALYZE}:
+            _tell_head(query, compiled, relation)
+            plan = _plan(query, compiled, mode)
+        else:
+            if compiled.explain is not None:
+                lines = _plan(query, compiled, compiled.explain).splitlines() if mode is Mode.RUN else []
+                relation = query.connection.sql('SELECT unnest(?::VARCHAR[]) AS "QUERY PLAN"', params=[lines])
+            _tell_head(query, compiled, relation)
+            if mode is Mode.RUN:
+                _tell_rows(query, relation)
+    query.daemon.tell(Kind.DONE, plan.encode())
+
+
+def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
+    """This backs up the guard: DuckDB only binds a query, but runs any other statement at once."""
+    kinds = [statement.type for statement in connection.extract_statements(text)]
+    if kinds != [StatementType.SELECT]:
+        raise Failure.READ_ONLY.error("the statement is not a query")
+
+
+def _bound(query: Query, compiled: Compiled) -> DuckDBPyRelation:
+    try:
+        # nosemgrep: sql-from-values - the caller's own statement, which the guard has checked
+        return query.connection.sql(compiled.text, params=dict(compiled.values))
+    except (duckdb.BinderException, duckdb.CatalogException) as error:
+        failure, origin = explained(error, query.limits)
+        if origin:
+            raise
+    # The error of a relation names no position. That of a statement does.
+    try:
+        _plan(query, compiled, Mode.EXPLAIN)
+    except duckdb.Error as error:
+        if offset := _OFFSET.search(str(error)):
+            failure.fields["position"] = compiled.position(int(offset[1]) - len("EXPLAIN "))
+    if failure.code == Failure.NO_SUCH_COLUMN.code:
+        failure = advised_of_columns(failure, query.statement.text, compiled.table_columns)
+        if compiled.sampled:
+            failure.hint += " (if only some files have the column, union_by_name => true finds it)"
+    raise failure
+
+
+def _tell_head(query: Query, compiled: Compiled, relation: DuckDBPyRelation) -> None:
+    kinds = ("NULL" if kind.id == "null" else str(kind) for kind in relation.types)
+    columns = tuple(Column(name=name, type=kind) for name, kind in zip(relation.columns, kinds, strict=True))
+    parameters = tuple(Column(name=name, type=compiled.parameter_types.get(name, "")) for name in compiled.parameters)
+    query.daemon.tell(Kind.HEAD, to_json(Head(columns=columns, parameters=parameters)))
+
+
+def _tell_rows(query: Query, relation: DuckDBPyRelation) -> None:
+    encoder = copy_encoder(query.statement.copy) if query.statement.copy else encoder_for(query.statement)
+    for batch in encoder.select(relation).to_arrow_reader(BATCH_ROWS):
+        for piece in _pieces(batch):
+            query.daemon.tell(Kind.BATCH, encoder.encode(piece), piece.num_rows)
+    if rest := encoder.finish():
+        query.daemon.tell(Kind.BATCH, rest)
+
+
+def _pieces(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+    if batch.num_rows > 1 and batch.nbytes > BATCH_BYTES:
+        yield from _pieces(batch.slice(0, batch.num_rows // 2))
+        yield from _pieces(batch.slice(batch.num_rows // 2))
+    elif batch.num_rows:
+        yield batch
+
+
+def _plan(query: Query, compiled: Compiled, mode: Mode) -> str:
+    verb = "EXPLAIN ANALYZE " if mode is Mode.ANALYZE else "EXPLAIN "
+    # nosemgrep: sql-from-values - as in `_bound`
+    rows = query.connection.execute(verb + compiled.text, dict(compiled.values)).fetchall()
+    return "\n".join((*compiled.scans, *(plan for _, plan in rows)))
+
+
+@contextmanager
+def _telling_fractions(query: Query) -> Iterator[None]:
+    over = threading.Event()
+
+    def tell() -> None:
+        while not over.wait(FRACTION_SECONDS):
+            if (percent := query.connection.query_progress()) >= 0:
+                query.daemon.tell(Kind.FRACTION, number=int(min(percent, 100) / 100 * FRACTION_WHOLE))
+
+    thread = threading.Thread(target=tell, name="fractions", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()

@@ -1,0 +1,123 @@
+"""Turns whatever ends a query in a worker into an error of `dwd.features.sql.core.errors`, without internals."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import re
+import traceback
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+import duckdb
+import pyarrow as pa
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import CODES, Failure, out_of_memory, out_of_temporary_space, position
+from dwd.features.sql.core.statements import Limits
+from dwd.features.sql.worker.files.reader_errors import reader_error
+from dwd.features.sql.worker.files.system import SCHEME, URL_PREFIX
+
+ORIGIN_FRAMES = 8
+_REPORT = re.compile(r"(?P<kind>[A-Za-z ]{2,30}) Error: (?P<text>.*)", re.DOTALL)
+_INTERNALS = re.compile(
+    r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):|(?<=by zero) in expression ).*",
+    re.DOTALL | re.IGNORECASE,
+)
+"""The rewritten query, stack traces, and advice on settings that a caller cannot change."""
+_BY_KIND = {
+    "parser": Failure.SYNTAX,
+    "syntax": Failure.SYNTAX,
+    "binder": Failure.INVALID_QUERY,
+    "catalog": Failure.INVALID_QUERY,
+    "mismatch type": Failure.INVALID_QUERY,
+    "invalid type": Failure.INVALID_QUERY,
+    "parameter not resolved": Failure.INVALID_PARAMETER,
+    "parameter not allowed": Failure.INVALID_PARAMETER,
+    "conversion": Failure.CONVERSION,
+    "out of range": Failure.OUT_OF_RANGE,
+    "decimal": Failure.OUT_OF_RANGE,
+    "divide by zero": Failure.INVALID_DATA,
+    "invalid input": Failure.INVALID_DATA,
+    "invalid": Failure.INVALID_DATA,
+    "io": Failure.INVALID_FILE,
+    "serialization": Failure.INVALID_FILE,
+    "data corruption": Failure.INVALID_FILE,
+    "not implemented": Failure.NOT_SUPPORTED,
+}
+_BY_WORDS = (
+    (re.compile(r"Referenced column .* not found|does not have a column named"), Failure.NO_SUCH_COLUMN),
+    (re.compile(r"^Table with name|^Referenced table"), Failure.NO_SUCH_TABLE),
+    (re.compile(r"Function with name|^No function matches|^Could not choose a best"), Failure.NO_SUCH_FUNCTION),
+)
+_OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
+"""The readers of files call their errors invalid input, as functions do."""
+_LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
+"""A name in double quotes, without its table."""
+_LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
+_OWN_MISTAKES = (ImportError, AttributeError, NameError)
+"""Their messages speak of code. Those of other exceptions may quote data."""
+
+
+def explained(error: Exception, limits: Limits) -> tuple[DwError, str]:
+    """Returns the error for the caller and, if it is a bug, its origin for the log."""
+    if isinstance(error, DwError) and error.code in CODES:
+        return error, ""
+    if isinstance(error, MemoryError):
+        return out_of_memory(limits.memory_bytes), ""
+    if isinstance(error, RecursionError):
+        return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
+    # An error in mid-result comes through Arrow, which keeps only its text.
+    kind, text = _report(str(error)) if isinstance(error, duckdb.Error | pa.ArrowException | OSError) else ("", "")
+    if type(error) is duckdb.Error and not kind and "Traceback" not in text:
+        kind = "serialization"  # the library that reads a Parquet footer gives its errors no kind
+    if known := _of_duckdb(kind, text, limits):
+        return known, ""
+    return Failure.INTERNAL.error("the query met a bug"), _origin(error, kind)
+
+
+def advised_of_columns(error: DwError, text: str, columns: Iterable[str]) -> DwError:
+    """Improves sql.no_such_column. DuckDB's candidates lack the `columns` of system tables that are not scanned."""
+    message, _, candidates = error.message.partition("\n")
+    name, at = "".join(_LAST_NAME.findall(message)[-1:]), position(error)
+    if close := difflib.get_close_matches(name.lower(), [*columns, *_LAST_NAME.findall(candidates)], n=1):
+        hint = f"did you mean {close[0]}?"
+    else:
+        hint = "double quotes make a name; a string stands in single quotes" if text[at - 1 : at] == '"' else ""
+    return Failure.NO_SUCH_COLUMN.error(message, hint=hint, position=at)
+
+
+def _report(error: str) -> tuple[str, str]:
+    """Returns the kind and the text of an error of DuckDB, which has written it in words, in JSON, or in both."""
+    worded = _REPORT.match(error)
+    kind, text = (worded["kind"], worded["text"]) if worded else ("", error)
+    with suppress(ValueError, KeyError, TypeError, RecursionError):
+        document, _ = json.JSONDecoder().raw_decode(text)
+        kind, text = kind or str(document["exception_type"]), str(document["exception_message"])
+    return kind.lower(), text
+
+
+def _of_duckdb(kind: str, text: str, limits: Limits) -> DwError | None:
+    if kind == "out of memory" and "max_temp_directory_size" in text:
+        return out_of_temporary_space(limits.temporary_bytes)
+    if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
+        return out_of_memory(limits.memory_bytes)
+    if kind in _LOCKED or "configuration has been locked" in text:
+        return Failure.FORBIDDEN_FUNCTION.error("a query can reach no local file, extension or setting")
+    if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):
+        return Failure.TOO_COMPLEX.error(text, hint="read(..., columns => {'name': 'JSON'}) leaves a value unparsed")
+    if of_reader := reader_error(text):
+        return of_reader
+    failure = _BY_KIND.get(kind)
+    if failure is Failure.INVALID_DATA and _OF_A_FILE.search(text):
+        failure = Failure.INVALID_FILE
+    if failure is Failure.INVALID_QUERY:
+        failure = next((finer for words, finer in _BY_WORDS if words.search(text)), failure)
+    return None if failure is None else failure.error(re.sub(URL_PREFIX, "", _INTERNALS.sub("", text)).strip())
+
+
+def _origin(error: Exception, kind: str) -> str:
+    frames = list(traceback.walk_tb(error.__traceback__))[-ORIGIN_FRAMES:]
+    places = " < ".join(f"{Path(frame.f_code.co_filename).name}:{line}" for frame, line in reversed(frames))
+    return f"{type(error).__name__}({error if isinstance(error, _OWN_MISTAKES) else kind}) at {places}"

@@ -1,0 +1,91 @@
+"""Makes a view of DuckDB for each `read(...)` and each of our views that a statement names."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.formats import Format, format_named, format_of
+from dwd.features.sql.core.read_options import checked_options
+from dwd.features.sql.guard.checked import Checked, Read
+from dwd.features.sql.guard.reads import URL_READ
+from dwd.features.sql.worker.files.csv_reader import bind_csv
+from dwd.features.sql.worker.files.json_reader import bind_json
+from dwd.features.sql.worker.files.parquet_reader import bind_parquet
+from dwd.features.sql.worker.files.source import Source
+from dwd.features.sql.worker.files.usage import Usage
+from dwd.features.sql.worker.query import Query
+
+_BINDERS = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_parquet}
+_FORMAT_HINT = "match one kind of file, or say format => 'parquet', 'csv' or 'json'"
+
+
+def options_hint(checked: Checked) -> str:
+    """Returns how to give an option to those sources of a statement that have no place for one."""
+    hints = ["a view gets options from `dwctl sql table create --replace --option`"] if checked.views else []
+    if any(read.name.startswith(URL_READ) for read in checked.reads):
+        hints.append("to give a URL options, write read('s3://bucket/key', option => value)")
+    return "; ".join(hints)
+
+
+def bind_files(query: Query, checked: Checked) -> bool:
+    """Finds the files, and takes their columns from a sample. Returns whether the sample may leave files out.
+
+    Raises sql.invalid_read, sql.invalid_file.
+    """
+    named = [
+        Read(name=one.name, patterns=(one.pattern,), options={"format": one.format, **dict(one.options)}, position=0)
+        for one in checked.views
+    ]
+    reads = [*checked.reads, *named]
+    patterns = dict.fromkeys(pattern for read in reads for pattern in read.patterns)
+    found = {pattern: query.daemon.find(pattern) for pattern in patterns}
+    usage, sampled = Usage(checked.text), False
+    for read in reads:
+        files = list(dict.fromkeys(file for pattern in read.patterns for file in found[pattern]))
+        form = _format(read, files)
+        options = checked_options(form, read.options, read.position)
+        if form is Format.PARQUET and not options.pop("ignore_table_log", False):
+            _refuse_tables(read, files)
+        source = Source(
+            query=query,
+            name=read.name,
+            files=[file for file in files if file.size] or files[:1],  # Spark and Hadoop leave empty parts
+            options=options,
+            usage=usage,
+        )
+        _BINDERS[form](source)
+        sampled |= len(source.sample(when_pruned=1)) < len(source.files)
+    return sampled
+
+
+def _refuse_tables(read: Read, files: Sequence[File]) -> None:
+    for file in files:
+        if file.table:
+            message = f"{file.path} belongs to {file.table}, whose files also hold deleted and outdated rows"
+            hint = (
+                "read the table over S3 with its own library, or list its current files by name; "
+                "ignore_table_log => true reads all of them"
+            )
+            raise Failure.INVALID_READ.error(message, hint=hint, position=read.position)
+
+
+def _format(read: Read, files: Sequence[File]) -> Format:
+    """Returns what the option says, or else what all keys say."""
+    if not files:
+        raise Failure.INVALID_READ.error("read() needs at least one pattern", position=read.position)
+    if "format" in read.options:
+        said = format_named(str(read.options["format"]))
+        if said is None:
+            raise Failure.INVALID_READ.error("there is no such format", hint=_FORMAT_HINT, position=read.position)
+        return said
+    examples = {format_of(file.path): file.path for file in files}
+    form, *others = examples
+    if form is not None and not others:
+        return form
+    if None in examples:
+        message = f"the key of {examples[None]} does not tell its format"
+    else:
+        message = f"{examples[form]} and {examples[others[0]]} have different formats"
+    raise Failure.INVALID_READ.error(message, hint=_FORMAT_HINT, position=read.position)

@@ -1,0 +1,90 @@
+"""Decompresses files. DuckDB would verify no checksum of gzip, and would take a cut stream for a shorter one.
+
+Hazard: plain gzip and zstd do not say whether another member follows, so what is left by a cut between two is a valid
+file. The formats of bgzip and pzstd do tell, and are held to it.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Protocol
+
+import zstandard
+
+from dwd.base.errors import DwError
+from dwd.base.units import KIB
+from dwd.features.sql.core.errors import Failure
+
+CHUNK_BYTES = 256 * KIB
+HEAD_BYTES = 18
+_NEVER_LAST = re.compile(rb"\x1f\x8b\x08\x04.{8}BC\x02\x00(?!\x1b\x00)|\x50\x2a\x4d\x18\x04\x00\x00\x00", re.DOTALL)
+"""The head of a BGZF block other than the empty one at the end, or of pzstd's frame with the size of the next."""
+
+
+class _Decompressor(Protocol):
+    @property
+    def eof(self) -> bool: ...
+
+    @property
+    def unused_data(self) -> bytes: ...
+
+    def decompress(self, data: bytes, /) -> bytes: ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compression:
+    name: str
+    suffix: str
+    start: Callable[[], _Decompressor]
+    """Begins one member or frame. Several may follow each other in a file."""
+    step_bytes: int
+    """So many bytes cannot grow to more than about 32 MiB."""
+
+
+_COMPRESSIONS = (
+    Compression(name="gzip", suffix=".gz", start=lambda: zlib.decompressobj(16 + zlib.MAX_WBITS), step_bytes=32 * KIB),
+    Compression(name="zstd", suffix=".zst", start=lambda: zstandard.ZstdDecompressor().decompressobj(), step_bytes=KIB),
+)
+
+
+def compression_of(path: str, option: str) -> Compression | None:
+    """Returns how a CSV or JSON file is compressed, given the option `compression`."""
+    said = option.lower()
+    by_suffix = said in {"auto", "auto_detect", "infer"}
+    return next((one for one in _COMPRESSIONS if (path.endswith(one.suffix) if by_suffix else one.name == said)), None)
+
+
+def decompressed(chunks: Iterable[bytes], compression: Compression, path: str) -> Iterator[bytes]:
+    """Yields the content of all members. Raises sql.invalid_file."""
+    member: _Decompressor | None = None
+    head, content = b"", bytearray()
+    for data in chunks:
+        at = 0
+        while at < len(data):
+            if member is None:
+                member, head = compression.start(), b""
+            step = data[at : at + compression.step_bytes]
+            head += step[: HEAD_BYTES - len(head)]
+            try:
+                content += member.decompress(step)
+            except (zlib.error, zstandard.ZstdError):
+                raise _refusal(path, f"is damaged, or is not {compression.name}") from None
+            at += len(step)
+            if member.eof:
+                at -= len(member.unused_data)
+                member = None
+            while len(content) > CHUNK_BYTES:
+                yield bytes(content[:CHUNK_BYTES])
+                del content[:CHUNK_BYTES]
+    if member is not None:
+        raise _refusal(path, f"is cut off inside its {compression.name} data")
+    if _NEVER_LAST.match(head):
+        raise _refusal(path, f"is cut off before the end of its {compression.name} data")
+    yield bytes(content)
+
+
+def _refusal(path: str, why: str) -> DwError:
+    return Failure.INVALID_FILE.error(f"{path} {why}", hint="upload it again, or leave it out")

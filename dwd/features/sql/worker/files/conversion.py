@@ -1,0 +1,138 @@
+"""Builds the expressions that convert the texts of a column and check each of them.
+
+A value that is ambiguous or does not fit fails only a query that uses its column.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from duckdb import CoalesceOperator, Expression, LambdaExpression, col
+from duckdb.sqltypes import DOUBLE, TIMESTAMP_TZ, VARCHAR, DuckDBPyType
+
+from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.notations import Notation
+
+INTEGERS = frozenset(
+    sign + size for sign in ("", "u") for size in ("tinyint", "smallint", "integer", "bigint", "hugeint")
+)
+_NUMERIC = INTEGERS | {"float", "double", "decimal"}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Conversion:
+    """Converts the text of the column `name`. `option` is the one that sets types in its format."""
+
+    name: str
+    text: Expression
+    type: DuckDBPyType
+    notation: Notation | None
+    option: str
+    declared: bool = False
+    lenient: bool = False
+    """A value that is not readable becomes NULL."""
+
+    @property
+    def place(self) -> str:
+        return f"the column {self.name!r}"
+
+    def checked(self, place: Expression | None = None, cast: Expression | None = None) -> Expression:
+        """`cast` is the result of TRY_CAST, if the caller has it. DuckDB would compute it again for each use."""
+        if self.type == VARCHAR:
+            return self.text
+        why, hint = self._complaint()
+        failure = refusal(self.place if place is None else place, self.text, why, hint)
+        checked = CoalesceOperator(self._value(), choose(self._is_blank(), None, failure)).cast(self.type)
+        if self.lenient:
+            checked = choose(self.is_readable(), checked)
+        cast = self.text.try_cast(self.type) if cast is None else cast
+        plain = self._is_plain(cast)
+        return checked if plain is None else choose(plain | self.text.isnull(), cast, checked)
+
+    def is_readable(self) -> Expression:
+        """Tells which rows `ignore_errors` keeps. A value that needs only a wider type is no error of the file."""
+        if self.type == VARCHAR or (self.notation and self.notation.doubt):
+            return expression(value=True)
+        readable = self._value().isnotnull() | self._is_blank()
+        wider = DOUBLE if self.type.id in _NUMERIC else self.type
+        return readable if self.declared else readable | self.text.try_cast(wider).isnotnull()
+
+    def _is_plain(self, cast: Expression) -> Expression | None:
+        notation = self.notation
+        if self.declared and self.type.id in INTEGERS:
+            return cast.cast(VARCHAR) == self.text
+        return notation.is_plain(self.text, cast) if notation and not (notation.doubt or self.declared) else None
+
+    def _is_blank(self) -> Expression:
+        return self.text.isnull() | (call("trim", self.text) == expression(""))
+
+    def _value(self) -> Expression:
+        notation, text, kind = self.notation, self.text, self.type
+        if notation and notation.doubt:
+            return expression(None).cast(kind)
+        if notation and not self.declared:
+            return notation.value(text, kind)
+        if notation and notation.formats:
+            return notation.standard(text).try_cast(kind)
+        if notation and (notation.grouping or notation.decimal == ","):
+            text = choose(
+                notation.matches(text), notation.standard(text), choose(call("contains", text, "."), None, text)
+            )
+        value = text.try_cast(kind)
+        if kind.id in INTEGERS:
+            number = text.try_cast(DOUBLE)
+            return choose(call("trunc", number) != number, None, value)
+        if kind.id == "timestamp":  # a plain cast drops the offset
+            value = choose(call("regexp_matches", text, ":.*[-+]"), text.try_cast(TIMESTAMP_TZ).try_cast(kind), value)
+        # A cast reads 01/02/24 as a day of the year 1.
+        return choose(call("regexp_matches", text, r"^ *\d\d?\D"), None, value) if _has_date(kind) else value
+
+    def _complaint(self) -> tuple[str, str]:
+        as_text = f"{self.option} => {{{self.name!r}: 'VARCHAR'}} keeps the text"
+        if self.notation and self.notation.doubt:
+            if not self.notation.formats:
+                return self.notation.doubt, f"say decimal_separator => ',' or '.'; {as_text}"
+            example = self.notation.formats[0].partition(" ")[0]
+            return self.notation.doubt, f"give the format, such as dateformat => '{example}'; {as_text}"
+        if self.declared:
+            other = "dateformat" if _has_date(self.type) else "nullstr" if self.option == "types" else "another type"
+            return f"is no {self.type}", f"set {other}; {as_text}"
+        hint = f"sample_size => -1 takes the types from all rows, and the option {self.option} sets them"
+        return f"does not fit the type {self.type} of the sampled rows", hint
+
+
+def batches(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
+    """Groups the columns that are converted alike.
+
+    The expression of a column takes up to a MiB in each thread, so the columns of a wide table have to share them.
+    """
+    alike: dict[object, list[Conversion]] = {}
+    for one in conversions:
+        alike.setdefault((str(one.type), one.notation, one.declared), []).append(one)
+    return list(alike.values())
+
+
+def checked_list(batch: Sequence[Conversion]) -> Expression:
+    place = call("list_extract", [one.place for one in batch], col("read#index"))
+    return _for_each(batch, lambda one: one.checked(place))
+
+
+def all_readable(conversions: Iterable[Conversion]) -> Expression:
+    lists = (_for_each(batch, Conversion.is_readable) for batch in batches(conversions))
+    return ~call("greatest", *(call("list_contains", one, expression(value=False)) for one in lists))
+
+
+def _for_each(batch: Sequence[Conversion], convert: Callable[[Conversion], Expression]) -> Expression:
+    body = convert(replace(batch[0], name="NAME", text=col("read#text")))
+    texts = call("list_value", *(one.text for one in batch))
+    return call("list_transform", texts, LambdaExpression(("read#text", "read#index"), body))
+
+
+def notations_for(kind: DuckDBPyType, numbers: Sequence[Notation], temporal: Sequence[Notation]) -> Sequence[Notation]:
+    """Returns the notations that a column of a declared type may have."""
+    return numbers if kind.id in _NUMERIC else temporal if _has_date(kind) else ()
+
+
+def _has_date(kind: DuckDBPyType) -> bool:
+    return kind.id.startswith(("date", "timestamp"))

@@ -1,0 +1,282 @@
+"""Finds the dialect, the titles and the header of a CSV file in its first lines.
+
+Invariant: only lines above a header are skipped. Where they could be rows, the caller has to set `skip`.
+"""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.read_options import Options
+from dwd.features.sql.worker.files.csv_lines import Dialect
+from dwd.features.sql.worker.files.notations import MISSING, is_typed
+from dwd.features.sql.worker.files.source import COLUMNS_MAX
+
+HEAD_ROWS = 200
+COMPARED_ROWS = 12
+SHORT_TITLE_ROWS, TITLE_ROWS_MAX = 3, 50
+_DELIMITERS = (",", ";", "\t", "|")
+_SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.IGNORECASE)
+_NO_VALUE = MISSING | {""}
+_PERIODS = (re.compile(r"(19|20)\d\d"), re.compile(r"\d+[-/.]\d+[-/.]\d+"))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Layout:
+    """Files with the same layout are read by one scan."""
+
+    dialect: Dialect
+    width: int
+    header: tuple[str, ...]
+    spaced: bool = False
+    """A space follows each delimiter, and is no part of the value."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Head:
+    """`prefix` is what stands before the first row, and `lines` counts its lines."""
+
+    layout: Layout
+    lines: int
+    prefix: bytes
+    newline: bytes
+    header_line: bytes
+    """It is empty unless the header is one line of several columns."""
+    distinct: bool
+    """No row can be equal to the header, because some column is not text."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Row:
+    """It takes the lines from `start`, counted from 0, up to `end`."""
+
+    start: int
+    end: int
+    cells: list[str]
+
+    @property
+    def filled(self) -> int:
+        return sum(map(bool, self.cells))
+
+
+def examine(data: bytes, path: str, options: Options) -> Head | None:
+    """Takes the text after the lines that `skip` names. Returns None if it is blank. Raises sql.invalid_file."""
+    lines, stated = data.splitlines(keepends=True), options.get("delim", options.get("sep"))
+    text = data.decode(errors="replace")
+    if sep := _SEP_LINE.match(data):
+        stated, text = stated or sep[1].decode(), text[len(lines[0].rstrip(b"\r\n")) :]
+    dialect = _dialect(text, path, stated, options)
+    if not (rows := _rows(text, dialect)):
+        return None
+    if max(len(row.cells) for row in rows) > COLUMNS_MAX:
+        raise Failure.INVALID_FILE.error(f"{path} has more than {COLUMNS_MAX:,} columns", hint="check the option delim")
+    if "skip" not in options and options.get("header") is not False:
+        rows = rows[_title_rows(rows, path, options) :]
+    first = rows[0]
+    has_header = options["header"] if "header" in options else _has_header(rows, path, options)
+    width = _width(rows, options, has_header=has_header)
+    above = first.end if has_header else int(bool(sep))
+    repeatable = has_header and width > 1
+    if repeatable and "header" not in options:
+        _refuse_second_header(rows, path, options)
+    spaced = stated is None and width > 1 and _is_spaced(b"".join(lines[first.start : rows[-1].end]), dialect)
+    return Head(
+        layout=Layout(
+            dialect=dialect, width=width, header=tuple(first.cells[:width]) if has_header else (), spaced=spaced
+        ),
+        lines=above,
+        prefix=b"".join(lines[:above]),
+        newline=b"\r\n" if lines[first.end - 1].endswith(b"\r\n") else b"\n",
+        header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
+        distinct=_is_evident_header(rows),
+    )
+
+
+def _is_spaced(table: bytes, dialect: Dialect) -> bool:
+    """Tells whether a space follows each delimiter. Below the first line, quoted and empty fields may lack it."""
+    mark = dialect.delimiter.encode()
+    first, *others = re.sub(rb'"[^"]*"', b'"', table).splitlines()
+    starts = {field[:1] for line in others for field in line.split(mark)[1:]}
+    return 0 < first.count(mark) == first.count(mark + b" ") and starts <= {b" ", b'"', b""}
+
+
+def _rows(text: str, dialect: Dialect) -> list[_Row]:
+    rows: list[_Row] = []
+    start = 0
+    for end, fields in dialect.rows(text):
+        if any(cells := list(map(str.strip, fields))):
+            rows.append(_Row(start=start, end=end, cells=cells))
+        if len(rows) == HEAD_ROWS:
+            break
+        start = end
+    return rows
+
+
+def _usual_width(rows: Sequence[_Row]) -> tuple[int, int]:
+    """Returns the most frequent number of fields above one, and how many rows have it."""
+    widths = Counter(len(row.cells) for row in rows if len(row.cells) > 1)
+    return widths.most_common(1)[0] if widths else (1, 0)
+
+
+def _dialect(text: str, path: str, stated: str | None, options: Options) -> Dialect:
+    if stated is not None:
+        return _quoting(text, stated or "\x1f", options)
+    usual = "\t" if ".tsv" in path.lower() else ","
+    free = [one for one in _DELIMITERS if one not in map(options.get, ("quote", "escape", "comment"))]
+    scores = {}
+    for dialect in (_quoting(text, one, options) for one in free if one in text):
+        rows = _rows(text, dialect)
+        count = _usual_width(rows)[1]
+        split = [at for at, row in enumerate(rows) if len(row.cells) > 1]
+        if split and (split[0] == 0 or 2 * count > len(rows) or _is_evident_header(rows[split[0] :])):
+            typed = sum(is_typed(cell) for row in rows[-2:] for cell in row.cells[:COMPARED_ROWS])
+            scores[dialect] = (_is_evident_header(rows) and split[0] == 0, count, dialect.delimiter == "\t", typed > 0)
+    best = [dialect for dialect, score in scores.items() if score == max(scores.values())]
+    if len(best) > 1:
+        message = f"the fields of {path} may be separated by {best[0].delimiter!r} or by {best[1].delimiter!r}"
+        raise Failure.INVALID_FILE.error(message, hint=f"say which, such as delim => {best[1].delimiter!r}")
+    return best[0] if best else _quoting(text, usual if usual in free else free[0], options)
+
+
+def _quoting(text: str, delimiter: str, options: Options) -> Dialect:
+    """Takes RFC 4180, unless the text is valid only in another common style."""
+    quote = options.get("quote", '"')
+    if "quote" not in options and '"' not in text and "'" in text:
+        mark = re.escape(delimiter)
+        if "'" not in re.sub(rf"(?:(?<={mark})|(?<![^\r\n]))'[^'\n]*(?:''[^'\n]*)*'(?={mark}|[\r\n]|\Z)", "", text):
+            quote = "'"
+    dialect = Dialect(
+        delimiter=delimiter, quote=quote, escape=options.get("escape", quote), comment=options.get("comment", "")
+    )
+    if any(one and one in delimiter for one in (quote, dialect.escape, dialect.comment)):
+        hint = "give delim a character other than those of quote, escape and comment"
+        raise Failure.INVALID_READ.error(f"{delimiter!r} cannot be the delimiter of these files", hint=hint)
+    if quote and "escape" not in options and f"\\{quote}" in text:
+        return max(dialect, replace(dialect, escape="\\"), key=lambda one: _valid_lines(text, one))
+    return dialect
+
+
+def _valid_lines(text: str, dialect: Dialect) -> int:
+    valid = 0
+    try:
+        for end, _ in dialect.rows(text, strict=True):
+            valid = end
+    except csv.Error:
+        pass
+    return valid
+
+
+def _title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
+    width = _usual_width(rows)[0]
+    if width == 1:
+        _refuse_title_of_one_column(rows, path)
+        return 0
+    at = next((at for at, row in enumerate(rows) if not _is_title(row, width)), 0)
+    certain = True
+    if not _is_evident_header(rows[at:]) or len(rows[at].cells) < width:
+        for later in range(at + 1, min(len(rows), TITLE_ROWS_MAX)):
+            above = rows[at:later]
+            narrower = all(row.filled < rows[later].filled for row in above)
+            gap = rows[later].start > above[-1].end
+            suspect = (gap or narrower) if later <= SHORT_TITLE_ROWS else (gap and narrower)
+            if suspect and _is_evident_header(rows[later:]):
+                at, certain = later, gap and narrower and not any(is_typed(cell) for row in above for cell in row.cells)
+                break
+    if not at:
+        return 0
+    apart = rows[at].start > rows[at - 1].end or rows[at - 1].cells[0].startswith("#")
+    names = rows[at].filled > 1 and not any(map(is_typed, rows[at].cells))
+    if all(row.cells[0].startswith("# ") for row in rows[:at]) and names:
+        return at
+    titles = certain and not any(is_typed(row.cells[0]) for row in rows[:at])
+    if titles and (_is_evident_header(rows[at:]) or (apart and names)):
+        return at
+    if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
+        return 0
+    raise _unclear_start(path, rows[at].start)
+
+
+def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
+    for at in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
+        if rows[at].start > rows[at - 1].end and _is_evident_header(rows[at:]):
+            raise _unclear_start(path, rows[at].start)
+
+
+def _refuse_second_header(rows: Sequence[_Row], path: str, options: Options) -> None:
+    """A row of units below the names would count as a row, and turn the numbers into text."""
+    if len(rows) < 3 or rows[1].cells == rows[0].cells or options.keys() & {"all_varchar", "columns", "types"}:
+        return
+    if set(rows[1].cells).isdisjoint(filter(None, options.get("nullstr", ()))) and _is_evident_header(rows[1:]):
+        above = options.get("skip", 0) + rows[1].start
+        hint = f"if it is a row, set header => true; if not, skip => {above} makes it the header, which names renames"
+        raise Failure.INVALID_FILE.error(f"line {above + 1} of {path} may hold units or a second header", hint=hint)
+
+
+def _unclear_start(path: str, line: int) -> DwError:
+    hint = f"skip => {line} leaves out the lines above it, and skip => 0 keeps them; delim sets the delimiter"
+    return Failure.INVALID_FILE.error(f"the table in {path} may begin only at line {line + 1}", hint=hint)
+
+
+def _is_title(row: _Row, width: int) -> bool:
+    return not any(row.cells[1:]) or (row.cells[0].startswith("#") and len(row.cells) != width)
+
+
+def _below(rows: Sequence[_Row], at: int) -> list[str]:
+    others = (row.cells for row in rows[1:] if row.cells[1:] != rows[0].cells[1:] or len(row.cells) == 1)
+    return list(
+        islice((cells[at] for cells in others if at < len(cells) and cells[at] not in _NO_VALUE), COMPARED_ROWS)
+    )
+
+
+def _names_typed_column(rows: Sequence[_Row]) -> bool:
+    named = (at for at, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
+    return any((values := _below(rows, at)) and all(map(is_typed, values)) for at in named)
+
+
+def _is_evident_header(rows: Sequence[_Row]) -> bool:
+    """Tells whether the first row is all text, while some column below it is not."""
+    return not any(map(is_typed, rows[0].cells)) and _names_typed_column(rows)
+
+
+def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
+    nulls = options.get("nullstr", ())
+    rows = (
+        [replace(row, cells=["" if cell in nulls else cell for cell in row.cells]) for row in rows] if nulls else rows
+    )
+    cells = rows[0].cells
+    typed = {at: cell for at, cell in enumerate(cells) if is_typed(cell)}
+    given = {name.lower() for name in options.get("columns") or options.get("names", ())}
+    # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
+    missing = (at for at, cell in enumerate(cells) if cell in (_NO_VALUE if at else MISSING))
+    unnamed = any(any(map(is_typed, _below(rows, at))) for at in missing)
+    if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _names_typed_column(rows)):
+        return True
+    if typed:
+        # Years, days and pandas' column numbers also serve as names.
+        labels = (len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))) or all(
+            any(period.fullmatch(cell) and not all(map(period.fullmatch, _below(rows, at))) for period in _PERIODS)
+            for at, cell in typed.items()
+        )
+        if labels == _names_typed_column(rows):
+            return labels
+    message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} may be a header or a row"
+    raise Failure.INVALID_FILE.error(message, hint="say header => true or header => false")
+
+
+def _width(rows: Sequence[_Row], options: Options, *, has_header: bool) -> int:
+    if "columns" in options:
+        return len(options["columns"])
+    if options.get("null_padding"):
+        return max(len(options.get("names", ())), *(len(row.cells) for row in rows))
+    width = len(rows[0].cells)
+    if has_header and not {"header", "names"} & options.keys():  # spreadsheets add empty columns
+        while not any(any(row.cells[width - 1 : width]) for row in rows):
+            width -= 1
+    return width

@@ -1,0 +1,204 @@
+"""Gives the rows of a CSV file one kind of line end, and blanks the lines that are no rows.
+
+Invariants: nothing between quotes changes, and every line keeps its number, so DuckDB's errors name the right one.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections import deque
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from itertools import chain
+
+import re2
+
+from dwd.base.errors import DwError
+from dwd.base.units import KIB, MIB
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.worker.files.reader_errors import LONG_LINE_HINT
+from dwd.features.sql.worker.files.system import in_chunks
+
+LINE_BYTES_MAX = 2_000_000
+"""The default of the option max_line_size."""
+LOOK_BACK_BYTES = 4 * KIB
+_UNIT_SEPARATOR = "\x1f"
+_TOTAL = "(?:grand |sub-?)?totals?|sum|(?:gesamt|zwischen)?summe|(?:ins)?gesamt|gesamtergebnis|totale|totaal|somme|suma"
+_BYTEWISE = re2.Options()
+_BYTEWISE.encoding = re2.Options.Encoding.LATIN1
+_LONE_RETURN = re2.compile(rb"\r[^\n]", _BYTEWISE)
+
+csv.field_size_limit(1024 * MIB)  # the callers bound the text
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Dialect:
+    delimiter: str
+    quote: str
+    escape: str
+    comment: str
+
+    def rows(self, text: str, *, strict: bool = False) -> Iterator[tuple[int, list[str]]]:
+        """Yields the fields of each row of a sample, with the number of its last line. Raises csv.Error if strict."""
+        delimiter = self.delimiter
+        if self.comment and self.comment in text:
+            quote = re.escape(self.quote or _UNIT_SEPARATOR)
+            text = re.sub(rf"({quote}[^{quote}]*{quote})|{re.escape(self.comment)}[^\r\n]*", r"\1", text)
+        if len(delimiter) > 1:
+            text, delimiter = text.replace(delimiter, _UNIT_SEPARATOR), _UNIT_SEPARATOR
+        reader = csv.reader(
+            io.StringIO(text, newline=""),
+            delimiter=delimiter,
+            quotechar=self.quote or None,
+            quoting=csv.QUOTE_MINIMAL if self.quote else csv.QUOTE_NONE,
+            escapechar=None if self.escape in {"", self.quote} else self.escape,
+            skipinitialspace=" " not in (delimiter, self.quote, self.escape),
+            strict=strict,
+        )
+        return ((reader.line_num, row) for row in reader)
+
+
+class LineNormalizer:
+    """`header` is a line to blank wherever it is repeated. Clean text passes at the speed of a search."""
+
+    def __init__(
+        self, dialect: Dialect, newline: bytes, *, header: bytes, keep_empty: bool, keep_totals: bool = True
+    ) -> None:
+        self._newline, self._quote = newline, dialect.quote.encode()
+        delimiter, quote, escape = (
+            _literal(one.encode()) for one in (dialect.delimiter, dialect.quote, dialect.escape)
+        )
+        blanks = " \t".replace(dialect.delimiter[0], "")
+        unwanted = [] if keep_empty else [rf"(?:{quote}{quote})?(?:{delimiter}(?:{quote}{quote})?|[{blanks}])*"]
+        unwanted += [rf"(?:\xef\xbb\xbf)?{_literal(header)}"] if header else []
+        unwanted += [] if keep_totals else [_totals(dialect)]
+        line = "|".join(unwanted)
+        quoted, field = "(?!)()", r"[^\r\n]*"
+        if quote:
+            special, pair = (quote, quote * 2) if escape in {"", quote} else (quote + escape, rf"{escape}[\s\S]")
+            inside = f"[^{special}]*(?:{pair}[^{special}]*)*"
+            opens = "|".join(
+                rf"(?<={delimiter}{gap}{quote})|(?<={gap}{quote})(?<![^\r\n]{gap}{quote})" for gap in ("", " ")
+            )
+            quoted = f"{quote}(?:{opens}){inside}({quote})?"
+            field = rf"(?:{quote}{inside}{quote}|[^\r\n{quote}]*)"
+        self._quoted = re.compile(quoted.encode())
+        self._outside = re.compile(rf"[^\s{delimiter}{quote}{escape}]{quote}(?!{quote})".encode())
+        """Such a quote ends a value or is an ordinary character. In both cases no quotes are open after it."""
+        self._tokens = re.compile(rf"({quoted})|(?:\r\n|\r|\n)(?:(?:{line})(?=[\r\n]))?".encode())
+        self._unwanted_first = re.compile(rf"(?:{line})(?=[\r\n])".encode())
+        self._unwanted = re2.compile(rf"\n(?:{line})[\r\n]".encode(), _BYTEWISE)
+        self._uniform = re2.compile(f"(?:{field}(?:{delimiter}{field})*{_literal(newline)})*".encode(), _BYTEWISE)
+
+    def blocks(
+        self, chunks: Iterable[bytes], path: str, line_bytes_max: int, *, lenient: bool = False
+    ) -> Iterator[bytes]:
+        """Yields whole rows. A row that is too long raises sql.invalid_file, or is left out if `lenient` is set.
+
+        Hazard: DuckDB may report no error for a line that is longer than its buffer, so none must reach it.
+        """
+        rest = skipped = b""
+        for chunk in chain.from_iterable(map(in_chunks, chunks)):
+            data = rest + chunk
+            end = self._end_of_rows(data)
+            if end:
+                start = self._end_of_first_row(data) if skipped else 0
+                yield self._normalized(data[start:end])
+                skipped = b""
+            rest = data[end:]
+            if len(rest) > line_bytes_max:
+                if not lenient:
+                    raise _too_long(path, rest, line_bytes_max)
+                skipped, rest = skipped or rest, self._shortened(rest)
+        if skipped:
+            if not self._end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
+                raise _too_long(path, skipped, line_bytes_max)
+        elif rest := rest.removesuffix(b"\x1a"):  # the end of a file in DOS
+            yield self._normalized(rest.removesuffix(b"\r") + self._newline)
+
+    def _shortened(self, row: bytes) -> bytes:
+        """Returns a few bytes after which the rest of an unfinished row is parsed as it is after `row`."""
+        last = next(iter(deque(self._quoted.finditer(row), maxlen=1)), None)
+        if last and (not last[1] or last.end() == len(row)):
+            return self._quote + (last[1] or row[last.end() :])
+        return b"x" + row[last.end() if last else 0 :][-8:]
+
+    def _end_of_first_row(self, data: bytes) -> int:
+        at = next(token.start() for token in self._tokens.finditer(data) if not token[1])
+        return at + 1 + data.startswith(b"\r\n", at)
+
+    def _end_of_rows(self, data: bytes) -> int:
+        end = _line_start(data, len(data) - data.endswith(b"\r"))
+        while self._quote and (last := data.rfind(self._quote, 0, end)) >= 0:
+            known = self._outside.search(data, max(0, last - LOOK_BACK_BYTES), end)
+            values = self._quoted.finditer(data, known.end() if known else 0, end)
+            if (unclosed := next((value for value in values if not value[1]), None)) is None:
+                break
+            end = _line_start(data, unclosed.start())
+        return end
+
+    def _normalized(self, rows: bytes) -> bytes:
+        if first := self._unwanted_first.match(rows):
+            rows = rows[first.end() :]
+        uniform = (b"\r" not in rows if self._newline == b"\n" else _has_only_crlf(rows)) or self._uniform.fullmatch(
+            rows
+        )
+        if uniform and not self._unwanted.search(rows):
+            return rows
+        return self._tokens.sub(lambda token: token[1] or self._newline, rows)
+
+
+def refusing_totals(blocks: Iterable[bytes], dialect: Dialect, path: str) -> Iterator[bytes]:
+    """Raises sql.invalid_file if the last row looks like the totals of the others, which a sum would count twice."""
+    last = b""
+    for block in blocks:
+        last = block if block and not block.isspace() else last
+        yield block
+    line = last.rstrip(b"\r\n").rpartition(b"\n")[2]
+    if re2.fullmatch(_totals(dialect).encode(), line, _BYTEWISE):
+        message = f"the last line of {path} may hold totals: {line[:40].decode(errors='replace')!r}"
+        hint = "keep_totals => false leaves out all rows of that form, and keep_totals => true keeps them"
+        raise Failure.INVALID_FILE.error(message, hint=hint)
+
+
+def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:
+    """Raises sql.invalid_file if the header's line occurs again, as it does where files were concatenated."""
+    for block in blocks:
+        if block.startswith(line) or b"\n" + line in block:
+            hint = "keep_repeated_headers => false leaves out such lines, and keep_repeated_headers => true keeps them"
+            raise Failure.INVALID_FILE.error(f"a line of {path} is equal to its header", hint=hint)
+        yield block
+
+
+def _totals(dialect: Dialect) -> str:
+    """Returns the pattern of a row with a word such as Total, empty fields before it, and only numbers after it."""
+    delimiter, quote = _literal(dialect.delimiter.encode()), _literal(dialect.quote.encode() or b'"')
+    signs = "0123456789 .,%$()+-\u00a0\u202f\u20ac\u00a3"
+    bare, quoted = (_literal(one.encode()) for one in (signs.replace(dialect.delimiter[0], ""), signs))
+    word = f"(?i:{_TOTAL}):?"
+    return (
+        f"(?:(?:{quote}{quote})?{delimiter})*(?:{word}|{quote}{word}{quote})"
+        f"(?:{delimiter}(?:[{bare}]*|{quote}[{quoted}]*{quote}))+"
+    )
+
+
+def _too_long(path: str, row: bytes, bytes_max: int) -> DwError:
+    start = row[:40].decode(errors="replace")
+    message = f"the row of {path} that begins with {start!r} has more than {bytes_max:,} bytes"
+    return Failure.INVALID_FILE.error(message, hint=LONG_LINE_HINT)
+
+
+def _has_only_crlf(rows: bytes) -> bool:
+    as_many = len(rows.replace(b"\r", b"")) == len(rows.replace(b"\n", b""))  # this is faster than `count`
+    return as_many and rows.endswith(b"\n") and not _LONE_RETURN.search(rows)
+
+
+def _line_start(data: bytes, before: int) -> int:
+    start = data.rfind(b"\n", 0, before) + 1
+    return max(start, data.rfind(b"\r", start, before) + 1)
+
+
+def _literal(text: bytes) -> str:
+    return "".join(f"\\x{byte:02x}" for byte in text)

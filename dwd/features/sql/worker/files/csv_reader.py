@@ -1,0 +1,269 @@
+"""Binds CSV files. DuckDB detects nothing: it splits rows by a given dialect, and our expressions convert."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterator, Mapping, Sequence
+from functools import lru_cache, partial
+from itertools import chain, zip_longest
+
+from duckdb import DuckDBPyRelation, col
+from duckdb.sqltypes import DOUBLE, VARCHAR
+
+from dwd.base.units import KIB, MIB
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.worker.files.compression import CHUNK_BYTES
+from dwd.features.sql.worker.files.conversion import Conversion, all_readable, notations_for
+from dwd.features.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, examine
+from dwd.features.sql.worker.files.csv_lines import (
+    LINE_BYTES_MAX,
+    Dialect,
+    LineNormalizer,
+    refusing_header,
+    refusing_totals,
+)
+from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.inference import Candidates, NumbersAsText, common_type
+from dwd.features.sql.worker.files.notations import BOOLEANS, DATES_WITH_NAMES, NUMBERS, temporal_notations
+from dwd.features.sql.worker.files.source import Source, differs_from_sample, unique_names
+
+HEAD_BYTES_MAX = 4 * MIB
+REPEATED_HEADER_BYTES_MAX = 16 * KIB
+PRUNED_SAMPLE_FILES = 10
+BUFFER_LINES = 4
+"""The size of DuckDB's buffers, in longest lines. The scans share it, because each keeps a buffer."""
+_EMPTY = Layout(dialect=Dialect(delimiter=",", quote='"', escape='"', comment=""), width=1, header=())
+_normalizer = lru_cache(maxsize=16)(LineNormalizer)
+
+
+def bind_csv(source: Source) -> None:
+    """Raises sql.invalid_file, sql.invalid_read."""
+    groups = _groups(source)
+    names: dict[str, str] = {}
+    for group in groups:
+        if names and not source.options.get("union_by_name") and not names.keys() & group.columns.keys():
+            message = f"{groups[0].first.path} and {group.first.path} have no column in common"
+            raise Failure.INVALID_FILE.error(message, hint="set header and names, or say union_by_name => true")
+        names |= {name.lower(): name for name in group.names if name.lower() not in names}
+        group.settle_decimals()
+    if unknown := groups[0].declared.keys() - names.keys():
+        message = f"{groups[0].first.path} has no column {min(unknown)!r}"
+        raise Failure.INVALID_READ.error(message, hint=f"the option types can name {', '.join(names.values())}")
+    types = {name: common_type(one.columns[key] for one in groups if key in one.columns) for key, name in names.items()}
+    source.publish([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
+
+
+def _groups(source: Source) -> list[_Group]:
+    """Examines the sample, and every file unless the sample has one layout."""
+    groups: dict[Layout, _Group] = {}
+    heads: dict[File, Head | None] = {}
+    for files in (source.sample(when_pruned=PRUNED_SAMPLE_FILES), source.files):
+        for file in (file for file in files if file not in heads):
+            head, chunks = _opened(source, file)
+            heads[file] = head
+            if head:
+                if head.layout not in groups:
+                    groups[head.layout] = _Group(source, head.layout, head.newline, file)
+                groups[head.layout].sample(file, head, chunks)
+        if len(groups) == 1:
+            break
+    found = list(groups.values()) or [_Group(source, _EMPTY, b"\n", source.files[0])]
+    usual = next((head for head in heads.values() if head and head.layout.header and head.prefix.endswith(b"\n")), None)
+    for file in source.files:
+        head = heads.get(file, usual)
+        (groups[head.layout] if head else found[0]).files[file] = head
+    return found
+
+
+def _opened(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
+    """Returns the head of a file, which is the known one if it begins alike, and the text below the header."""
+    chunks, data = _after_lines(source.text(file), source.options.get("skip", 0)), b""
+    head, bytes_max = None, max(HEAD_BYTES_MAX, source.options.get("max_line_size", 0))
+    for chunk in chunks:
+        data += chunk
+        if known and data.startswith(known.prefix):
+            head = known
+            break
+        if len(data) >= bytes_max or data.count(b"\n") > HEAD_ROWS:
+            whole_lines = data[: data.rfind(b"\n") + 1 or data.rfind(b"\r") + 1 or None]
+            if head := examine(whole_lines, file.path, source.options):
+                break
+            if len(data) >= bytes_max:
+                raise Failure.INVALID_FILE.error(f"{file.path} begins with too many empty lines", hint="set skip")
+    head = head or examine(data.removesuffix(b"\x1a"), file.path, source.options)
+    return head, chain([data[len(head.prefix) if head else 0 :]], chunks)
+
+
+def _after_lines(chunks: Iterator[bytes], count: int) -> Iterator[bytes]:
+    held = b""
+    while count and (chunk := next(chunks, None)) is not None:
+        lines = (held + chunk).splitlines(keepends=True)
+        last = lines.pop() if lines and not lines[-1].endswith(b"\n") else b""
+        if len(lines) >= count:
+            yield b"".join(lines[count:]) + last
+        count, held = max(0, count - len(lines)), last[-1:]
+    yield from chunks
+
+
+class _Group:
+    """The files of one layout."""
+
+    def __init__(self, source: Source, layout: Layout, newline: bytes, first: File) -> None:
+        self._source, self._layout, self._newline, self.first = source, layout, newline, first
+        options = self._options = source.options
+        self.files: dict[File, Head | None] = {}
+        self._line_bytes_max: int = max(LINE_BYTES_MAX, options.get("max_line_size", 0))
+        self._keeps_header = layout.width == 1 and bool(layout.header)
+        self.names = _names(source, layout)
+        declared = {**options.get("columns", {}), **options.get("types", {})}
+        self.declared = {name.lower(): source.type_named(kind) for name, kind in declared.items()}
+        numbers = [one for one in NUMBERS if one.decimal in {"", options.get("decimal_separator", one.decimal)}]
+        temporal = [*temporal_notations(options, "-/."), *DATES_WITH_NAMES]
+        stated_first = sorted((*BOOLEANS, *numbers, *temporal), key=lambda one: bool(one.pattern))
+        any_type = () if options.get("all_varchar") else stated_first
+        self.columns = {
+            key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
+            for key in map(str.lower, self.names)
+        }
+        self._sorted_positions = source.usage.sorted_positions(source.name)
+        inferred = self.columns.keys() - self.declared.keys() if any_type else set()
+        # The position of a column is known only when all files are sampled.
+        ordered = inferred if self._sorted_positions else filter(source.usage.orders, inferred)
+        self._ordered = {key: NumbersAsText((*numbers, *temporal)) for key in ordered}
+
+    def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
+        count = size = 0
+        width, nulls = self._layout.width, set(self._options.get("nullstr", ()))
+        least = 1 if self._options.get("null_padding") else width
+        cut = self._options.get("strict_mode") is False
+        for block in self._blocks(file, head, chunks):
+            parsed = self._layout.dialect.rows(block.decode(errors="replace"))
+            rows = [
+                row for _, row in parsed if len(row) == width or (len(row) >= least and (cut or not any(row[width:])))
+            ]
+            for key, values in zip(self.columns, zip_longest(*rows, fillvalue=""), strict=False):
+                texts = set(values) - nulls
+                self.columns[key].see(texts, self._source.query.connection)
+                if key in self._ordered:
+                    self._ordered[key].see(texts, self._source.query.connection)
+            count, size = count + len(rows), size + len(block)
+            if self._source.is_sampled(count, size):
+                break
+
+    def settle_decimals(self) -> None:
+        """Decides what 1.234 and 1,234 mean, by the other columns and the delimiter."""
+        if "decimal_separator" in self._options:
+            return
+        delimiter = self._layout.dialect.delimiter
+        shown = {mark for one in self.columns.values() if len(one.decimals) == 1 for mark in one.decimals}
+        for candidates in self.columns.values():
+            best = candidates.best()
+            if candidates.decimals == {","} and delimiter == "," and best and not best.grouping:
+                candidates.doubt("may be a number with a decimal comma, or a list")
+            elif best and len(candidates.decimals) > 1:
+                if len(shown) == 1:
+                    candidates.settle_decimal(min(shown))
+                elif best.decimal == "." and (delimiter == "," or (delimiter != ";" and not shown)):
+                    candidates.settle_decimal(".")
+                else:
+                    candidates.doubt("is among numbers whose separator may mark decimals or thousands")
+
+    def relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
+        source, dialect = self._source, self._layout.dialect
+        fields = {key: f"read#field{at}" for at, key in enumerate(self.columns)}
+        options = {
+            "auto_detect": False,
+            "header": self._keeps_header,
+            "buffer_size": self._line_bytes_max * max(1, BUFFER_LINES // scans) + 2 * CHUNK_BYTES,
+            "max_line_size": self._options.get("max_line_size", LINE_BYTES_MAX),
+            "compression": "zstd",
+            "columns": dict.fromkeys(fields.values(), "VARCHAR"),
+            "delim": dialect.delimiter,
+            "quote": dialect.quote,
+            "escape": dialect.escape,
+            "comment": dialect.comment,
+            "new_line": r"\n" if self._newline == b"\n" else r"\r\n",
+            "parallel": not self._options.get("null_padding"),  # or DuckDB refuses line ends between quotes
+            **source.given("ignore_errors", "null_padding", "nullstr", "strict_mode"),
+        }
+        urls = [source.query.files.add(file, partial(self._content, file)) for file in self.files]
+        scan = source.scan(number, "read_csv", urls, options)
+        conversions = [
+            self._conversion(name, types[name], fields.get(name.lower()), at) for at, name in enumerate(types, 1)
+        ]
+        if self._options.get("ignore_errors"):
+            scan = scan.filter(all_readable(conversions))
+        return source.projected(scan, {one.name: one for one in conversions})
+
+    def _conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
+        declared, candidates = self.declared.get(name.lower()), self.columns.get(name.lower(), Candidates(()))
+        text = col(field) if field else expression(None).cast(VARCHAR)
+        if self._layout.spaced:
+            text = call("regexp_replace", text, "^ ", "")
+            text = choose(call("list_contains", self._options.get("nullstr", [""]), text), None, text)
+        is_ordered = position in self._sorted_positions or self._source.usage.orders(name)
+        if kind == "VARCHAR" and is_ordered and (ordered := self._ordered.get(name.lower())):
+            ordered.refuse(self.first.path, name, self._options.get("nullstr", [""]))
+            if candidates.empty:
+                hint = "sample_size => -1 takes the types from all rows, and the option types sets them"
+                failure = refusal(f"the column {name!r}", text, "is empty in the sampled rows", hint)
+                text = choose(text.try_cast(DOUBLE).isnotnull(), failure, text)
+        return Conversion(
+            name=name,
+            text=text,
+            type=self._source.type_named(kind) if declared is None else declared,
+            notation=candidates.best(kind) if declared is None else candidates.declared(),
+            option="types",
+            declared=declared is not None,
+        )
+
+    def _content(self, file: File) -> Iterator[bytes]:
+        head, chunks = _opened(self._source, file, self.files[file])
+        if head is None:
+            return
+        if head.layout != self._layout:
+            raise differs_from_sample(file, "its header or its dialect")
+        if head.layout.width > 1:  # with one column, an empty line is a NULL
+            yield self._newline * (self._options.get("skip", 0) + head.lines)
+        elif self._keeps_header:
+            yield b"header" + self._newline
+        blocks = self._blocks(file, head, chunks)
+        if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
+            blocks = refusing_header(blocks, head.header_line + self._newline, file.path)
+        yield from (
+            blocks if "keep_totals" in self._options else refusing_totals(blocks, self._layout.dialect, file.path)
+        )
+
+    def _blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
+        keep = self._options.get("keep_repeated_headers", not head.distinct)
+        normalizer = _normalizer(
+            self._layout.dialect,
+            self._newline,
+            header=head.header_line if not keep and len(head.header_line) <= REPEATED_HEADER_BYTES_MAX else b"",
+            keep_empty=self._layout.width == 1 or self._options.get("keep_empty_rows", False),
+            keep_totals=self._options.get("keep_totals", True),
+        )
+        lenient = self._options.get("ignore_errors", False)
+        return normalizer.blocks(chunks, file.path, self._line_bytes_max, lenient=lenient)
+
+
+def _names(source: Source, layout: Layout) -> list[str]:
+    given = list(source.options.get("columns") or source.options.get("names", ()))
+    header = _normalized(source, layout.header) if source.options.get("normalize_names") else layout.header
+    names = [*given, *header[len(given) :]]
+    names += [""] * (layout.width - len(names))
+    digits = len(str(len(names) - 1))
+    return unique_names(name or f"column{at:0{digits}}" for at, name in enumerate(names))
+
+
+def _normalized(source: Source, names: Sequence[str]) -> list[str]:
+    """Returns names that need no quotes, as DuckDB's option normalize_names does."""
+    found = source.query.connection.execute(
+        "SELECT keyword_name FROM duckdb_keywords() WHERE keyword_category IN ('reserved', 'unreserved')"
+    )
+    keywords = {word for (word,) in found.fetchall()}
+    plain = (re.sub(r"[^\w\s]", "", unicodedata.normalize("NFKD", name), flags=re.ASCII) for name in names)
+    words = ("_".join(one.lower().split()) or (name and "_") for one, name in zip(plain, names, strict=True))
+    return [f"_{word}" if word in keywords or word[:1].isdigit() else word for word in words]

@@ -1,0 +1,38 @@
+"""Builds DuckDB's expressions by its API, which quotes every name and value that comes from a file."""
+
+from __future__ import annotations
+
+from duckdb import (
+    CaseExpression,
+    ConstantExpression,
+    Expression,
+    FunctionExpression,
+    col,
+)
+from duckdb.sqltypes import VARCHAR
+
+from dwd.features.sql.worker.files.reader_errors import HINT_MARK
+
+FILE_COLUMN = "read#file"
+VALUE_CHARACTERS_MAX = 80
+
+
+def call(function: str, *arguments: object) -> Expression:
+    """Takes each argument that is no expression as a constant."""
+    return FunctionExpression(function, *map(expression, arguments))
+
+
+def expression(value: object) -> Expression:
+    return value if isinstance(value, Expression) else ConstantExpression(value)
+
+
+def choose(condition: Expression, then: object, otherwise: object = None) -> Expression:
+    return CaseExpression(condition, expression(then)).otherwise(expression(otherwise))
+
+
+def refusal(place: str | Expression, value: Expression, why: str, hint: str) -> Expression:
+    """Fails the query with "FILE has 'VALUE' in PLACE, which WHY"."""
+    shown = call("left", value.cast(VARCHAR), VALUE_CHARACTERS_MAX)
+    return call(
+        "error", call("concat", col(FILE_COLUMN), " has '", shown, "' in ", place, f", which {why}{HINT_MARK}{hint}")
+    )

@@ -1,0 +1,121 @@
+"""Chooses the notation and the type of a column from a sample."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+
+from duckdb import DuckDBPyConnection
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.worker.files.notations import ANY_FRACTION, EXACT_DIGITS, MISSING, WITH_UNITS, Notation
+
+_ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
+_NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
+_NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][048]-)(?<![13579][26]-)02-29)")
+
+
+class Candidates:
+    """The notations that all sampled values of a column have, the preferred one first."""
+
+    def __init__(self, notations: Iterable[Notation]) -> None:
+        self._offered = self._fitting = list(notations)
+        self._evidence = {""}
+        self.empty = True
+
+    def see(self, texts: Iterable[str], connection: DuckDBPyConnection) -> None:
+        if not self._fitting or not (values := {text.strip(" ") for text in self._distinct(texts)} - {""}):
+            return
+        self.empty = False
+        joined = "\n".join(values) + "\n"
+        lines = joined.encode(errors="replace")
+        if joined.count("\n") > len(values) or _ADDRESSES.fullmatch(lines) or _NO_SUCH_DAY.search(lines):
+            self._fitting = []
+        self._fitting = [one for one in self._fitting if one.fits(values, lines, connection)]
+        missing = {one.evidence for one in self._fitting} - self._evidence
+        self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
+
+    def _distinct(self, texts: Iterable[str]) -> set[str]:
+        """Short numbers count as one if they differ only in the digits 1 to 9, which no pattern tells apart."""
+        distinct = set(texts)
+        joined = "|".join(distinct)
+        only_numbers = all(one.decimal or one.type.endswith("INT") for one in self._fitting)
+        if only_numbers and not _NO_NUMBER.search(joined):
+            forms = set(joined.translate(_ONES).split("|"))
+            if joined.count("|") < len(distinct) and max(map(len, forms)) < EXACT_DIGITS:
+                return forms
+        return distinct
+
+    @property
+    def notations(self) -> list[Notation]:
+        return [one for one in self._fitting if self.empty or one.evidence in self._evidence]
+
+    @property
+    def decimals(self) -> set[str]:
+        """The decimal separators that the values may have. Plain integers tell nothing, and have none."""
+        found = self.notations
+        return {one.decimal for one in found} - {""} if not self.empty and found and found[0].decimal else set()
+
+    def settle_decimal(self, decimal: str) -> None:
+        self._fitting = [one for one in self._fitting if one.decimal in {"", decimal}]
+
+    def doubt(self, why: str) -> None:
+        self._fitting = [replace(one, doubt=why) for one in self._fitting]
+
+    def declared(self) -> Notation | None:
+        """Returns the notation for a declared type. What the options say holds even if the sample does not show it."""
+        best = None if self.empty else self.best()
+        if {one.decimal for one in self._offered} == {"", ","} and not (best and best.decimal):
+            return next(one for one in self._offered if one.decimal)
+        formats = tuple(form for one in self._offered if not one.pattern for form in one.formats)
+        return Notation(type="TIMESTAMP", formats=formats) if formats and (not best or best.doubt) else best
+
+    def best(self, kind: str | None = None) -> Notation | None:
+        """For a given type it needs no evidence, because other files may have shown it."""
+        first = next((one for one in (self._fitting if kind else self.notations) if kind in {None, one.type}), None)
+        # Dates with dots begin with the day wherever they are usual.
+        day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
+        if first and day_first and any("".join(one.formats).startswith("%m") for one in self.notations):
+            return replace(first, doubt="may begin with the day or with the month")
+        return first
+
+
+class NumbersAsText:
+    """Recognizes a column that stays text although it holds numbers or dates. It would sort 9 after 10."""
+
+    def __init__(self, notations: Iterable[Notation]) -> None:
+        self._others = Candidates((*notations, ANY_FRACTION, WITH_UNITS))
+        self._missing: set[str] = set()
+
+    def see(self, texts: set[str], connection: DuckDBPyConnection) -> None:
+        self._missing |= texts & MISSING
+        self._others.see(texts - MISSING, connection)
+
+    def refuse(self, path: str, name: str, nulls: Iterable[str]) -> None:
+        """Raises sql.invalid_file if the column is of that kind."""
+        best = None if self._others.empty else self._others.best()
+        if best and self._missing:
+            listed = ", ".join(f"'{one}'" for one in (*nulls, *sorted(self._missing)))
+            what = f"{min(self._missing)!r} among numbers or dates"
+            hint = f"nullstr => [{listed}] reads it as NULL"
+        elif best is ANY_FRACTION:
+            what, hint = "numbers with plus signs or too many digits", f"types => {{{name!r}: 'DOUBLE'}} converts them"
+        elif best is WITH_UNITS:
+            what = "numbers with a currency, a percent sign or full-width digits"
+            quoted = '"' + name.replace('"', '""') + '"'
+            hint = (
+                f"replace those characters: translate({quoted}, '$%,', '')::DOUBLE reads $1,200.50, "
+                f"and translate({quoted}, ',.€% ', '.')::DOUBLE reads 1.200,50 €"
+            )
+        else:
+            return
+        message = f"the column {name!r} of {path} is text, because it has {what}"
+        raise Failure.INVALID_FILE.error(message, hint=f"{hint}; types => {{{name!r}: 'VARCHAR'}} compares the text")
+
+
+def common_type(columns: Iterable[Candidates]) -> str:
+    """Returns the preferred type that fits a column in each group of files."""
+    filled = [column for column in columns if not column.empty]
+    shown = (one.type for column in filled for one in column.notations)
+    return next((kind for kind in shown if all(column.best(kind) for column in filled)), "VARCHAR")

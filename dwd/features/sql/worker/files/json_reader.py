@@ -1,0 +1,134 @@
+"""Binds JSON and JSON Lines. DuckDB splits the documents into texts, and our expressions convert them."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from duckdb import DuckDBPyRelation, Expression, col
+from duckdb.sqltypes import VARCHAR
+
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.worker.files.conversion import INTEGERS, Conversion
+from dwd.features.sql.worker.files.json_fractions import with_long_fractions_quoted
+from dwd.features.sql.worker.files.json_shapes import Fraction, Integer, Shape
+from dwd.features.sql.worker.files.notations import JSON_TIMESTAMP, UUID, Notation, temporal_notations
+from dwd.features.sql.worker.files.source import SAMPLE_BYTES_MIN, SAMPLE_FILES, Source
+
+OBJECT_BYTES_MAX = 16 << 20
+"""The default of the option maximum_object_size."""
+FETCHED_ROWS = 64
+_DOCUMENT = "read#document"
+_NOT_FINITE = re.compile(r'("(?:[^"\\]|\\.)*")|-?(?:nan|inf(?:inity)?)', re.IGNORECASE)
+_DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_constant=Fraction)
+
+
+def bind_json(source: Source) -> None:
+    """Raises sql.invalid_file, sql.invalid_read, sql.too_complex."""
+    source.publish([_declared(source) if "columns" in source.options else _inferred(source)])
+
+
+def _urls(source: Source, *, fractions: bool) -> list[str]:
+    def text(file: File) -> Iterator[bytes]:
+        return with_long_fractions_quoted(source.text(file)) if fractions else source.text(file)
+
+    return [source.query.files.add(file, partial(text, file)) for file in source.files]
+
+
+def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDBPyRelation:
+    options = {
+        "columns": columns,
+        "compression": "zstd",
+        "format": "auto",
+        "records": "auto" if "columns" in source.options else "false" if _DOCUMENT in columns else "true",
+        **source.given("ignore_errors", "maximum_object_size", "dateformat", "timestampformat"),
+    }
+    return source.scan(0, "read_json", _urls(source, fractions=fractions), options)
+
+
+def _declared(source: Source) -> DuckDBPyRelation:
+    declared = dict(source.options["columns"])
+    columns: dict[str, Expression | Conversion] = {name: col(name) for name in declared}
+    for name in columns:
+        kind = source.type_named(declared[name])
+        if kind.id in INTEGERS or (kind.id in {"date", "timestamp"} and f"{kind.id}format" not in source.options):
+            conversion = Conversion(
+                name=name,
+                text=col(name),
+                type=kind,
+                notation=None,
+                option="columns",
+                declared=True,
+                lenient=source.options.get("ignore_errors", False),
+            )
+            declared[name], columns[name] = "VARCHAR", conversion
+    as_text = any(source.type_named(kind) == VARCHAR for kind in source.options["columns"].values())
+    return source.projected(_scan(source, declared, fractions=as_text), columns)
+
+
+def _inferred(source: Source) -> DuckDBPyRelation:
+    shape, document = _sampled(source), col(_DOCUMENT)
+    if not shape.is_struct:
+        scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)
+        return source.projected(scan, {"json": shape.converted(document)})
+    if source.usage.columns is not None and shape.has_plain_keys:
+        # The statement cannot see a key that the sample lacks, so DuckDB may extract only those that it needs.
+        needed = {key: field for key, field in shape.fields.items() if source.usage.needs(key)}
+        fractions = any(field.may_have_fractions for field in needed.values())
+        scan = _scan(source, {key: field.raw_type for key, field in shape.fields.items()}, fractions=fractions)
+        columns = {key: needed[key].column(col(key)) if key in needed else col(key) for key in shape.fields}
+        return source.projected(scan, columns)
+    options = {"compression": "zstd", "format": "auto", **source.given("ignore_errors", "maximum_object_size")}
+    scan = source.scan(0, "read_json_objects", _urls(source, fractions=shape.may_have_fractions), options)
+    # A filter that can fail would keep DuckDB from pruning partitions, so the check goes with a column.
+    scan = scan.select(shape.entries(col("json")).alias(_DOCUMENT), *(col(name) for name in scan.columns[1:]))
+    return source.projected(scan, shape.members(document))
+
+
+def _sampled(source: Source) -> Shape:
+    shape = Shape(source, (*_temporal_notations(source), UUID))
+    limits = [source.options.get("ignore_errors", False), source.options.get("maximum_object_size", OBJECT_BYTES_MAX)]
+    batch, batch_bytes = list[Any](), 0
+    sample = source.sample(when_pruned=SAMPLE_FILES)
+    total = 0
+    with source.query.connection.cursor() as cursor:
+        for at, file in enumerate(dict.fromkeys([*sample, *source.files])):
+            if total and at >= len(sample):
+                break
+            cursor.execute(
+                "SELECT json FROM read_json_objects(?, format => 'auto', compression => 'zstd',"
+                " hive_partitioning => false, ignore_errors => ?, maximum_object_size => ?)",
+                [source.query.files.add(file, partial(source.text, file)), *limits],
+            )
+            rows = size = 0
+            while not source.is_sampled(rows, size) and (fetched := cursor.fetchmany(FETCHED_ROWS)):
+                texts = [text for (text,) in fetched if text]
+                batch += (_parsed(source, text) for text in texts)
+                length = sum(map(len, texts))
+                rows, size, batch_bytes = rows + len(texts), size + length, batch_bytes + length
+                if batch_bytes >= SAMPLE_BYTES_MIN:
+                    shape.see(batch)
+                    batch, batch_bytes = [], 0
+            total += rows
+    shape.see(batch)
+    return shape
+
+
+def _temporal_notations(source: Source) -> Iterator[Notation]:
+    for one in temporal_notations(source.options, "-"):
+        if one.formats or one.type not in {"TIMESTAMP", "TIMESTAMP_NS"}:
+            yield one
+        elif one.type == "TIMESTAMP":
+            yield replace(one, pattern=JSON_TIMESTAMP)
+
+
+def _parsed(source: Source, text: str) -> Any:
+    try:
+        return _DECODER.decode(text)
+    except ValueError:  # DuckDB also takes trailing commas, and nan and inf in any spelling
+        ((minified,),) = source.query.connection.execute("SELECT json(?)", [text]).fetchall()
+        return _DECODER.decode(_NOT_FINITE.sub(lambda token: token[1] or "NaN", minified))

@@ -1,0 +1,271 @@
+"""Infers the nested types of JSON values from a sample, and builds the expressions that convert and check them."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from itertools import chain
+from typing import Any
+
+from duckdb import CaseExpression, CoalesceOperator, Expression, LambdaExpression, col
+from duckdb.sqltypes import VARCHAR, DuckDBPyType
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.worker.files.conversion import Conversion
+from dwd.features.sql.worker.files.expressions import call, choose, expression, refusal
+from dwd.features.sql.worker.files.inference import Candidates, common_type
+from dwd.features.sql.worker.files.notations import (
+    BOOLEANS,
+    DATES_WITH_NAMES,
+    LONG_DECIMAL,
+    PLAIN_NUMBERS,
+    Notation,
+    temporal_notations,
+)
+from dwd.features.sql.worker.files.source import COLUMNS_MAX, Source, unique_names
+
+DEPTH_MAX = 128
+LAMBDA_DEPTH_MAX = 4
+"""DuckDB's time and memory for binding double with each lambda inside another."""
+CHECKS_MAX = 128
+"""The parts of one nested value that may have an expression of their own."""
+MAP_KEYS_MIN, MAP_SHARE_MAX = 200, 0.1
+"""As in DuckDB, objects are maps if they have so many keys of one kind, or each has so few of all keys."""
+_UNSORTABLE_DATES = (
+    *DATES_WITH_NAMES,
+    *(one for one in temporal_notations({}, "/.") if "".join(one.formats).startswith(("%d", "%m")) and not one.doubt),
+)
+_SAMPLE_HINT = "sample_size => -1 takes the columns from all rows, and the option columns sets them"
+
+
+class Integer(str):
+    """A number as the file spells it."""
+
+    __slots__ = ()
+
+
+class Fraction(str):
+    __slots__ = ()
+
+
+class Shape:
+    """What the sample has at one place of the documents. `strings` are the notations that a string may have."""
+
+    def __init__(
+        self, source: Source, strings: Sequence[Notation], name: str = "", depth: int = 0, position: int = 0
+    ) -> None:
+        """Only a column has a position, which is counted from 1."""
+        if depth > DEPTH_MAX:
+            hint = "read(..., columns => {'name': 'JSON'}) leaves a value unparsed"
+            raise Failure.TOO_COMPLEX.error(f"the JSON exceeds the depth of {DEPTH_MAX}", hint=hint)
+        self._source, self._strings, self._name, self._depth = source, strings, name, depth
+        self._kinds: set[type] = set()
+        self._texts, self._numbers = Candidates(strings), Candidates(PLAIN_NUMBERS)
+        self._ordered = source.usage.orders(name) or position in source.usage.sorted_positions(source.name)
+        self._dates = Candidates(_UNSORTABLE_DATES if self._ordered else ())
+        self.fields: dict[str, Shape] = {}
+        self._element: Shape | None = None
+        """The shape of the elements of a list, or of the values of a map."""
+
+    @property
+    def kind(self) -> type | None:
+        """The class of all values, or None if they stay JSON."""
+        kinds = self._kinds - {Integer} if Fraction in self._kinds else self._kinds
+        return next(iter(kinds)) if len(kinds) == 1 else None
+
+    @property
+    def is_struct(self) -> bool:
+        return self.kind is dict and bool(self.fields)
+
+    def see(self, values: Sequence[Any]) -> None:
+        if 0 <= self._source.options.get("maximum_depth", -1) <= self._depth:
+            return
+        values = [value for value in values if value is not None]
+        self._kinds.update(map(type, values))
+        if self._kinds == {dict}:
+            self._see_objects(values)
+        elif self._kinds == {list}:
+            self._elements().see(list(chain.from_iterable(values)))
+        elif self._kinds == {str}:  # in JSON an empty string is a text, and no NULL
+            self._texts.see((value if value.strip(" ") else "text" for value in values), self._source.query.connection)
+            self._dates.see(values, self._source.query.connection)
+        elif self._kinds <= {Integer, Fraction}:
+            self._numbers.see(values, self._source.query.connection)
+
+    def converted(self, value: Expression) -> Expression:
+        return _checked(self.column(value))
+
+    def column(self, value: Expression) -> Expression | Conversion:
+        """Takes a value of the `raw_type`."""
+        if self.kind is None:
+            return self._unconverted(value)
+        if self.kind in {list, dict} and (self._depth > LAMBDA_DEPTH_MAX or self._checks() > CHECKS_MAX):
+            return self._converted_whole(value)
+        if self.is_struct:
+            return self._each(call("list_value", self.entries(value)), self._struct, first=True)
+        if self.kind not in {list, dict}:
+            self._refuse_dates_as_text()
+            return self._scalar(value)
+        element = self._elements()
+        if self.kind is list:
+            return self._each(self._parsed(value, f"{element.raw_type}[]"), element.converted)
+        entries = self._parsed(value, f"MAP(VARCHAR, {element.raw_type})")
+        return call("map", call("map_keys", entries), self._each(call("map_values", entries), element.converted))
+
+    @property
+    def raw_type(self) -> str:
+        """The type in which DuckDB hands over the values. In VARCHAR, a string has no quotes."""
+        return "JSON" if self.kind in {None, list, dict} else "VARCHAR"
+
+    @property
+    def has_plain_keys(self) -> bool:
+        """Tells whether the keys can be the names of a struct's fields."""
+        keys = list(self.fields)
+        return all(key and "\0" not in key for key in keys) and unique_names(keys) == keys
+
+    @property
+    def may_have_fractions(self) -> bool:
+        """A fraction among integers does not count, because it is refused whatever its digits are."""
+        parts = [self._element] if self._element else self.fields.values()
+        return self.kind in {None, Fraction} or any(one.may_have_fractions for one in parts)
+
+    def entries(self, document: Expression) -> Expression:
+        """Checks the keys of an object, and splits it for `members`."""
+        keys, known = call("json_keys", document), list(self.fields)
+        unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
+        place = f"the column {self._name!r}" if self._name else "a row"
+        new = refusal(f"the keys of {place}", call("list_extract", unknown, 1), "the sampled rows lack", _SAMPLE_HINT)
+        lenient = self._source.options.get("ignore_errors")
+        other = None if lenient else refusal(place, document, "is no object as in the sampled rows", _SAMPLE_HINT)
+        twice = document if lenient else refusal(place, document, "has a key twice", "ignore_errors => true takes one")
+        checked = (
+            CaseExpression(keys == expression(known), document)
+            .when(call("json_type", document).isnotin(expression("OBJECT"), expression("NULL")), expression(other))
+            .when(~call("list_has_all", known, keys), new)
+            .when(call("list_unique", keys) != call("len", keys), twice)
+            .otherwise(document)
+        )
+        struct = {key: field.raw_type for key, field in self.fields.items()}
+        return call("json_transform", checked, json.dumps(struct if self.has_plain_keys else "MAP(VARCHAR, JSON)"))
+
+    def members(self, entries: Expression) -> dict[str, Expression | Conversion]:
+        """Returns the converted fields of an object."""
+        if self.has_plain_keys:
+            return {key: field.column(call("struct_extract", entries, key)) for key, field in self.fields.items()}
+        members = {}
+        names = unique_names(key or f"C{at}" for at, key in enumerate(self.fields))
+        for name, (key, field) in zip(names, self.fields.items(), strict=True):
+            value = call("map_extract_value", entries, key)
+            members[name] = field.column(value if field.raw_type == "JSON" else call("json_extract_string", value, "$"))
+        return members
+
+    def structure(self) -> DuckDBPyType:
+        """Returns the type in which all strings stay strings."""
+        connection = self._source.query.connection
+        if self.is_struct and self.has_plain_keys:
+            return connection.struct_type({key: field.structure() for key, field in self.fields.items()})
+        if self.kind is list:
+            return connection.list_type(self._elements().structure())
+        if self.kind is dict:
+            return connection.map_type(VARCHAR, self._elements().structure())
+        number = common_type([self._numbers]).replace("VARCHAR", "JSON").replace(LONG_DECIMAL, "JSON")
+        scalars: dict[type | None, str] = {str: "VARCHAR", bool: "BOOLEAN", None: "JSON"}
+        return self._source.type_named(scalars.get(self.kind, number))
+
+    def _unconverted(self, value: Expression) -> Expression:
+        """JSON values sort as text, so numbers among strings may not be sorted."""
+        is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
+        if is_mixed and self._ordered:
+            hint = "TRY_CAST to DOUBLE makes such a string NULL, and the option columns sets the type"
+            failure = refusal(f"the column {self._name!r}", value, "is a string among numbers", hint)
+            return choose(call("prefix", value, '"'), failure, value)
+        return value
+
+    def _refuse_dates_as_text(self) -> None:
+        if not self._dates.empty and (date := self._dates.best()) and not self._texts.best():
+            message = f"the column {self._name!r} of {self._source.files[0].path} has dates that would sort as text"
+            hint = f"say whether day or month is first, as in dateformat => '{date.formats[0].partition(' %H')[0]}'"
+            raise Failure.INVALID_FILE.error(message, hint=hint)
+
+    def _checks(self) -> int:
+        parts = [self._element] if self._element else self.fields.values()
+        return 0 if self.kind in {str, None} else 1 + sum(map(Shape._checks, parts))
+
+    def _converted_whole(self, text: Expression) -> Expression:
+        """Lets DuckDB convert a nested value, and checks that the result contains all of it. 1.0 counts as 1."""
+        value = self._parsed(text, str(self.structure()))
+        documents = (call("to_json", value), call("json", text))
+        whole = call("json_contains", *(call("regexp_replace", one, r"\.0\b", "", "g") for one in documents))
+        failure = refusal(f"the column {self._name!r}", text, "does not fit the type of the sampled rows", _SAMPLE_HINT)
+        return choose(~whole, failure, value)
+
+    def _see_objects(self, objects: Sequence[dict[str, Any]]) -> None:
+        by_key = defaultdict(list)
+        for one in objects:
+            for key, value in one.items():
+                by_key[key].append(value)
+        if self._element or (not self.fields and _is_map(by_key, len(objects))):
+            self._elements().see(list(chain.from_iterable(by_key.values())))
+        elif len(self.fields.keys() | by_key.keys()) > COLUMNS_MAX:
+            self._kinds.add(object)
+        else:
+            for key, values in by_key.items():
+                if key not in self.fields:
+                    name = f"{self._name}.{key}" if self._name else key
+                    position = 0 if self._depth else len(self.fields) + 1
+                    self.fields[key] = Shape(self._source, self._strings, name, self._depth + 1, position)
+                self.fields[key].see(values)
+
+    def _elements(self) -> Shape:
+        self._element = self._element or Shape(self._source, self._strings, self._name, self._depth + 1)
+        return self._element
+
+    def _each(
+        self, items: Expression, convert: Callable[[Expression], Expression], *, first: bool = False
+    ) -> Expression:
+        name = f"dwd_item_{self._depth}"
+        converted = call("list_transform", items, LambdaExpression(name, convert(col(name))))
+        return call("list_extract", converted, 1) if first else converted
+
+    def _struct(self, entries: Expression) -> Expression:
+        packed = call("struct_pack", *(_checked(value).alias(name) for name, value in self.members(entries).items()))
+        return choose(entries.isnotnull(), packed)
+
+    def _parsed(self, text: Expression, kind: str) -> Expression:
+        failure = refusal(f"the column {self._name!r}", text, "is not nested as in the sampled rows", _SAMPLE_HINT)
+        parsed = call("json_transform", text, json.dumps(kind))
+        if self._source.options.get("ignore_errors"):
+            return parsed
+        return CoalesceOperator(parsed, choose(text.isnotnull(), failure))
+
+    def _scalar(self, text: Expression) -> Expression | Conversion:
+        candidates = self._texts if self.kind is str else self._numbers
+        kind = "BOOLEAN" if self.kind is bool else common_type([candidates])
+        name = self._name or "json"
+        if self.kind is Fraction and kind == "VARCHAR":
+            why = "is among numbers that have more digits than a DOUBLE or a DECIMAL"
+            failure = refusal(
+                f"the column {name!r}", text, why, "the option columns can make it a DOUBLE and round them"
+            )
+            return choose(text.isnotnull(), failure).cast(self._source.type_named("DOUBLE"))
+        notation = BOOLEANS[0] if self.kind is bool else candidates.best(kind)
+        return Conversion(
+            name=name,
+            text=text,
+            type=self._source.type_named(kind),
+            notation=notation,
+            option="columns",
+            lenient=self._source.options.get("ignore_errors", False),
+        )
+
+
+def _checked(value: Expression | Conversion) -> Expression:
+    return value.checked() if isinstance(value, Conversion) else value
+
+
+def _is_map(by_key: dict[str, list[Any]], objects: int) -> bool:
+    if sum(map(len, by_key.values())) < MAP_SHARE_MAX * objects * len(by_key):
+        return True
+    kinds = {Integer if isinstance(first, Fraction) else type(first) for first, *_ in by_key.values()} - {type(None)}
+    return len(by_key) >= MAP_KEYS_MIN and len(kinds) == 1

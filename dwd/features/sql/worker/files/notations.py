@@ -1,0 +1,280 @@
+"""The ways in which text files write numbers, truth values, dates and times.
+
+Invariant: a notation converts only what it can convert without loss. The same pattern chooses it from a sample, in
+Python, and checks each value of the scan, in DuckDB. Both use RE2.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import Any
+
+import re2
+from duckdb import DuckDBPyConnection, Expression
+from duckdb.sqltypes import DOUBLE, VARCHAR, DuckDBPyType
+
+from dwd.features.sql.core.read_options import Options
+from dwd.features.sql.worker.files.expressions import call, choose, expression
+
+EXACT_DIGITS, PRINTED_DIGITS = 15, 17
+"""A DOUBLE keeps any 15 digits, and programs print one with up to 17."""
+PRINTED_BELOW = 1e13
+"""From here on, 17 digits may be an amount whose cents a DOUBLE would change."""
+LONG_DECIMAL = "DECIMAL(38,18)"
+MISSING = frozenset(
+    spelling
+    for word in (
+        *("n/a", "na", "n.a.", "<na>", "null", "(null)", "none", "nil", "NaT", "missing", "unknown", "k.A.", "\\N"),
+        *("-", "--", "\u2013", "\u2014", "?", ".", "..", "#n/a", "#nv", "#div/0!", "#value!", "#ref!", "#num!"),
+    )
+    for spelling in (word, word.upper(), word.capitalize())
+)
+"""What people and programs write for a missing value."""
+_SPACES = " '\u2019\u00a0\u202f"
+_NEGATIVE = re.compile("^(?:[(\u2212]([^)]*)[)]?|(.*)-)$")
+_MONTHS = "January February March April May June July August September October November December"
+_DAY, _MONTH = r"(?:0?[1-9]|[12]\d|3[01])", r"(?:0?[1-9]|1[0-2])"
+_MINUTE = r"(?:[01]?\d|2[0-3]):[0-5]\d"
+_TIME = rf"(?:{_MINUTE}(?::[0-5]\d(?:\.\d{{1,6}}0*)?)?|24:00:00)"
+_CLOCK = rf"(?: {_MINUTE}(?::[0-5]\d(?:\.\d{{1,6}})?)?| {_MONTH}:[0-5]\d(?::[0-5]\d)? [AP]M)?"
+_CLOCK_FORMATS = (" %H:%M:%S", " %H:%M", " %H:%M:%S.%f", " %I:%M:%S %p", " %I:%M %p", "")
+_NANOSECOND = rf"{_MINUTE}(?::[0-5]\d(?:\.\d{{1,9}})?)?"
+_HAS_ZONE = r":.*[-+Z/]"
+_ISO_DAY = rf"\d{{4}}-{_MONTH}-{_DAY}"
+_ZONE = r"(?:Z|[-+]\d\d(?::?\d\d)?| UTC| [A-Z][a-z]+/[\w/-]+)"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Notation:
+    type: str
+    pattern: str = ""
+    """Without a pattern, the formats alone decide."""
+    evidence: str = ""
+    """At least one value of the sample must contain a match of this."""
+    formats: tuple[str, ...] = ()
+    decimal: str = ""
+    grouping: str = ""
+    """The characters that may separate thousands."""
+    accounting: bool = False
+    """A negative number may stand in brackets, end in its sign, or have the typographic minus."""
+    doubt: str = ""
+    """If it is set, values are recognized but refused for this reason."""
+
+    def fits(self, values: Collection[str], lines: bytes, connection: DuckDBPyConnection) -> bool:
+        """Tells whether all values have this notation. `lines` holds each of them, followed by a line feed."""
+        if not self.pattern:
+            ((fitting,),) = connection.execute(
+                "SELECT count(try_strptime(line, ?)) FROM unnest(string_split(?, chr(10))) AS lines(line)",
+                [self.formats, lines[:-1].decode()],
+            ).fetchall()
+            return bool(fitting == len(values))
+        if not _of_lines(self.pattern).fullmatch(lines):
+            return False
+        if self.type not in {"BIGINT", "DOUBLE"} or max(map(len, values)) <= EXACT_DIGITS:
+            return True
+        plain = str.maketrans(self.decimal or ".", ".", self.grouping)
+        long = (_NEGATIVE.sub(r"-\1\2", value).translate(plain) for value in values if len(value) > EXACT_DIGITS)
+        return all(fits_double(one) if self.type == "DOUBLE" else -(2**63) <= int(one) < 2**63 for one in long)
+
+    def matches(self, text: Expression) -> Expression:
+        return call("regexp_full_match", text, f" *(?:{self.pattern or '.*'}) *")
+
+    def standard(self, text: Expression) -> Expression:
+        """Returns the value in a form that DuckDB can cast."""
+        if self.formats:
+            return call("try_strptime", text, list(self.formats))
+        if self.type == "BOOLEAN":
+            return call("trim", text)
+        if self.accounting:
+            text = call("regexp_replace", call("trim", text), _NEGATIVE.pattern, r"-\1\2")
+        if self.grouping:
+            text = call("translate", text, self.grouping, "")
+        return call("replace", text, ",", ".") if self.decimal == "," else text
+
+    def value(self, text: Expression, kind: DuckDBPyType) -> Expression:
+        """Gives NULL for a text that has another notation, or that the type would change."""
+        standard = self.standard(text)
+        value = standard.try_cast(kind)
+        if self.type == "DOUBLE":
+            value = choose(call("strlen", text) <= EXACT_DIGITS, value, _long_double(call("trim", standard)))
+        return choose(self.matches(text), value)
+
+    def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
+        """Tests for the most common values that a cast does not change, at a fraction of the pattern's cost."""
+        if self.formats or self.grouping or self.decimal == ",":
+            return None
+        length = call("strlen", text)
+        if self.type in {"BIGINT", "BOOLEAN"}:
+            return cast.cast(VARCHAR) == (text if self.type == "BIGINT" else call("lower", text))
+        if self.type == "DOUBLE":
+            room = (
+                ((text >= expression("1")) & (length <= PRINTED_DIGITS + 1))
+                | (text.between(expression("-1"), expression("-:")) & (length <= PRINTED_DIGITS + 2))
+                | ((call("prefix", text, "0.") | call("prefix", text, "-0.")) & (length <= PRINTED_DIGITS + 3))
+                | (text == expression("0"))
+            )
+            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1)
+        if self.type == "DATE":
+            return text.like("____-__-__") & cast.isnotnull()
+        if self.type in {"TIMESTAMP", "TIMESTAMPTZ"}:
+            short = (length <= len("2024-01-01 00:00:00.000000")) & text.like("____-%") & cast.isnotnull()
+            return short if self.type == "TIMESTAMPTZ" else short & ~call("contains", text, "+") & ~text.like("%:%-%")
+        return None
+
+
+def fits_double(text: str) -> bool:
+    value = float(text)
+    return (
+        "e" in text.lower()
+        or (abs(value) < PRINTED_BELOW and len(text.strip("-0.")) <= PRINTED_DIGITS + 1)
+        or f"{value:.{len(text.partition('.')[2])}f}" == text
+        or repr(value) == text
+    )
+
+
+def _long_double(text: Expression) -> Expression:
+    """Is `fits_double` for the scan."""
+    value = text.try_cast(DOUBLE)
+    printed = (call("abs", value) < PRINTED_BELOW) & (call("strlen", call("trim", text, "-0.")) <= PRINTED_DIGITS + 1)
+    same = call("printf", "%.*f", call("strlen", call("split_part", text, ".", 2)), value) == text
+    shortest = text.isin(value.cast(VARCHAR), call("to_json", value).cast(VARCHAR))  # the JSON reader respells 7.1e17
+    return choose(printed, value, choose(call("regexp_matches", text, "[eE]") | same | shortest, value))
+
+
+@cache
+def _of_lines(pattern: str) -> Any:
+    return re2.compile(f"(?:(?:{pattern})\n)*".encode())
+
+
+def _fractions(decimal: str, grouping: str) -> Iterator[Notation]:
+    point, whole = re.escape(decimal), r"0|[1-9]\d{0,19}"
+    if grouping:
+        whole += rf"|[1-9]\d{{0,2}}(?:[{grouping}]\d{{3}}){{1,5}}"
+    if "," in grouping:
+        whole += r"|[1-9]\d?(?:,\d\d){1,6},\d{3}"  # as in India
+    power = r"(?:[0-2]?\d?\d|30[0-8])"
+    # 12E3 is more often a code than a number.
+    scientific = rf"(?:\d|\d*{point}\d+)[eE]{power}|\d+(?:{point}\d*)?[eE](?:[-+]{power}|-3[0-2]\d)"
+    double = rf"-?(?:(?:{whole})(?:{point}\d*)?|{point}\d+|{scientific}|(?i:nan|inf|infinity))"
+    # Digits in groups with spaces and no fraction may be telephone numbers.
+    notation = Notation(
+        type="DOUBLE",
+        pattern=double,
+        decimal=decimal,
+        grouping=grouping,
+        evidence="[.,'\u2019\u00a0\u202f]" if grouping else r"\d|NaN|nan",
+    )
+    yield notation
+    yield replace(notation, type=LONG_DECIMAL, pattern=rf"-?(?:{whole})(?:{point}\d{{0,18}}0*)?")
+    if grouping:
+        amount = rf"(?:{whole})(?:{point}\d+)?"
+        signed = rf"[-\x{{2212}}]?{amount}|\({amount}\)|{amount}-"
+        yield replace(notation, pattern=signed, accounting=True, evidence="[.,\u2212]")
+
+
+def _grouped_integers(decimal: str, mark: str) -> Notation:
+    pattern = rf"-?(?:0|[1-9]\d{{0,18}}|[1-9]\d{{0,2}}(?:[{mark}]\d{{3}}){{1,5}})"
+    return Notation(type="BIGINT", pattern=pattern, decimal=decimal, grouping=mark)
+
+
+def _dates(pattern: str, form: str) -> Iterator[Notation]:
+    yield Notation(type="DATE", pattern=pattern, formats=(form,))
+    yield Notation(
+        type="TIMESTAMP", pattern=pattern and pattern + _CLOCK, formats=tuple(form + one for one in _CLOCK_FORMATS)
+    )
+
+
+def _regional_dates(marks: str) -> Iterator[Notation]:
+    for mark in marks:
+        joined = re.escape(mark).join
+        if mark != "-":
+            yield from _dates(joined((r"\d{4}", _MONTH, _DAY)), mark.join(("%Y", "%m", "%d")))
+        yield from _dates(joined((_DAY, _MONTH, r"[129]\d{3}")), mark.join(("%d", "%m", "%Y")))
+        yield from _dates(joined((_MONTH, _DAY, r"[129]\d{3}")), mark.join(("%m", "%d", "%Y")))
+        orders = ((_DAY, _MONTH, r"\d\d"), (_MONTH, _DAY, r"\d\d"), (r"\d\d", _MONTH, _DAY))
+        short = "|".join(map(joined, orders))
+        yield Notation(
+            type="DATE",
+            pattern=f"(?:{short if mark == '/' else short.replace('0?', '0')}){_CLOCK}",  # 1.2.10 is a version
+            formats=(mark.join(("%d", "%m", "%y")),),
+            doubt="looks like a date with a year of two digits",
+        )
+
+
+def _dates_with_names() -> Iterator[Notation]:
+    for code, letters in (("%b", 3), ("%B", None)):
+        month = f"(?i:{'|'.join(name[:letters] for name in _MONTHS.split())})"
+        for form in (f"%d {code} %Y", f"%d-{code}-%Y", f"{code} %d, %Y"):
+            pattern = form.replace("%d", _DAY).replace(code, month).replace("%Y", r"\d{4}")
+            yield Notation(type="DATE", pattern=pattern, formats=(form,))
+
+
+DATES_WITH_NAMES = tuple(_dates_with_names())
+BOOLEANS = (
+    Notation(type="BOOLEAN", pattern="(?i:true|false)"),
+    Notation(type="BOOLEAN", pattern="(?i:true|false|yes|no)", evidence="(?i)yes"),  # NO alone may be Norway
+)
+PLAIN_NUMBERS = (
+    Notation(type="BIGINT", pattern=r"-?(?:0|[1-9]\d{0,18})"),
+    Notation(type="HUGEINT", pattern=r"-?(?:0|[1-9]\d{0,37})"),
+    *_fractions(".", ""),
+)
+NUMBERS = (
+    *PLAIN_NUMBERS,
+    *_fractions(",", ""),
+    _grouped_integers("", _SPACES.lstrip(" ")),
+    _grouped_integers(".", ","),
+    _grouped_integers(",", "."),
+    *_fractions(".", "," + _SPACES),
+    *_fractions(",", "." + _SPACES),
+)
+ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
+"""No column gets this notation, because it would drop digits and plus signs."""
+_UNIT, _FULL_WIDTH = "(?:[$%£¥€₹]|USD|EUR|GBP|CHF)", "\uff0c-\uff0e\uff10-\uff19"
+WITH_UNITS = Notation(
+    type="VARCHAR",
+    pattern=rf"[-(]?(?:{_UNIT} ?-?)?[\d{_FULL_WIDTH}][\d.,{_SPACES}{_FULL_WIDTH}]*{_UNIT}?\)?",
+    evidence=f"{_UNIT}|[{_FULL_WIDTH}]",
+)
+"""Amounts and percentages stay text, because a number would lose the unit."""
+UUID = Notation(type="UUID", pattern="[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+_ISO = (
+    Notation(type="TIME", pattern=_TIME),
+    Notation(type="DATE", pattern=f"{_ISO_DAY}|-?infinity", evidence=r"\d"),
+    Notation(type="TIMESTAMP", pattern=f"{_ISO_DAY}(?:[ T]{_TIME}(?: UTC)?)?|-?infinity", evidence=r"\d"),
+    Notation(type="TIMESTAMPTZ", pattern=f"{_ISO_DAY}(?:[ T]{_TIME}{_ZONE}?)?|-?infinity", evidence=_HAS_ZONE),
+    Notation(type="TIMESTAMP_NS", pattern=f"{_ISO_DAY}(?:[ T]{_NANOSECOND})?"),
+    Notation(type="TIMESTAMPTZ_NS", pattern=f"{_ISO_DAY}(?:[ T]{_NANOSECOND}{_ZONE}?)?", evidence=_HAS_ZONE),
+)
+JSON_TIMESTAMP = rf"{_ISO_DAY}(?: {_MINUTE}:[0-5]\d(?:\.\d{{1,6}})?|T{_MINUTE}:[0-5]\d)?"
+"""Other timestamps without an offset stay strings in JSON, as they do in DuckDB."""
+
+
+def temporal_notations(options: Options, marks: str) -> list[Notation]:
+    """Returns those of the options, of ISO 8601, and of regional dates whose parts one of `marks` separates."""
+    day, instant = (
+        "" if (form := options.get(name, "")).lower() in {"iso", "auto"} else form
+        for name in ("dateformat", "timestampformat")
+    )
+    stated = list(_dates("", day)) if day else []
+    if instant:
+        kind = "TIMESTAMPTZ" if "%z" in instant.lower() else "TIMESTAMP_NS" if "%n" in instant else "TIMESTAMP"
+        stated.insert(bool(day), Notation(type=kind, formats=(instant,)))
+    regional = list(_regional_dates(marks))
+    if day:
+        regional = [replace(one, doubt="is among dates that do not all fit the option dateformat") for one in regional]
+    return [*stated, *_ISO, *regional]
+
+
+def is_typed(value: str) -> bool:
+    """Tells whether a value has any notation."""
+    return bool(_of_lines(_ANY).fullmatch(value.encode() + b"\n"))
+
+
+_ALL = (*DATES_WITH_NAMES, *BOOLEANS, *NUMBERS, *temporal_notations({}, "-/."))
+_ANY = "|".join([r"[-+]?\d+", *(one.pattern for one in _ALL if one is not BOOLEANS[1])])
+for _pattern in (_ANY, *(one.pattern for one in _ALL)):
+    _of_lines(_pattern)  # once in the template, and not in each worker

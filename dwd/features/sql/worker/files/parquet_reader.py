@@ -1,0 +1,150 @@
+"""Binds Parquet files. DuckDB alone would cast every file to the columns of the first.
+
+Files with one schema go to DuckDB's reader as they are. A file outside the sample is compared when DuckDB opens it,
+from the footer that DuckDB needs anyway.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import duckdb
+import pyarrow as pa
+import pyarrow.parquet as pq
+from duckdb import Expression, col
+from duckdb.sqltypes import DOUBLE, DuckDBPyType
+
+from dwd.base.units import KIB, MIB
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call, choose, expression, refusal
+from dwd.features.sql.worker.files.source import Source, differs_from_sample
+from dwd.features.sql.worker.files.system import url_of
+
+TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
+FOOTER_BYTES_MAX = 128 * MIB
+FOOTER_THREADS = 4
+_TRAILER_BYTES = 8
+_APART_HINT = "read the files of each type with a read() of their own, cast the column, and use UNION ALL BY NAME"
+
+_Schema = tuple[tuple[str, str], ...]
+"""The name of each column in lower case, with its type."""
+
+
+def bind_parquet(source: Source) -> None:
+    """Raises sql.invalid_file."""
+    sample = source.sample(when_pruned=1)
+    schemas = _schemas(source, sample) if len(source.files) > 1 else {sample[0]: ()}
+    if len(set(schemas.values())) > 1:
+        _bind_different(source, schemas | _schemas(source, [file for file in source.files if file not in schemas]))
+        return
+    expected = dict(schemas[sample[0]])
+    used = source.usage.columns if len(sample) < len(source.files) else None
+
+    def compare(file: File) -> None:
+        if file not in schemas:
+            for name, _ in sorted(expected.items() ^ set(_schema(source, file))):
+                if used is None or name in used:
+                    raise differs_from_sample(file, f"the column {name!r}")
+
+    urls = [source.query.files.add(file, partial(compare, file)) for file in source.files]
+    options = source.given("binary_as_string", "file_row_number")
+    if source.options.get("filename") and urls != list(map(url_of, source.files)):
+        _publish(source, [source.scan(0, "read_parquet", urls, options)])
+    else:
+        source.create_view(source.name, "read_parquet", urls, options | source.given("filename"))
+
+
+def _schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
+    shared: dict[_Schema, _Schema] = {}
+    with ThreadPoolExecutor(FOOTER_THREADS) as threads:
+        found = threads.map(partial(_schema, source), files)
+        return {file: shared.setdefault(schema, schema) for file, schema in zip(files, found, strict=True)}
+
+
+def _schema(source: Source, file: File) -> _Schema:
+    """Reads as much of the file's end as DuckDB does, so that one request serves both."""
+    guess = min(file.size, max(TAIL_BYTES_MIN, min(TAIL_BYTES_MAX, 1 << (file.size // 1000).bit_length())))
+    tail = source.query.files.read_range(file, file.size - guess, guess)
+    length = int.from_bytes(tail[-_TRAILER_BYTES:-4], "little") + _TRAILER_BYTES
+    if guess < length <= min(file.size, FOOTER_BYTES_MAX):
+        tail = source.query.files.read_range(file, file.size - length, length)
+    try:
+        schema = pq.read_metadata(pa.BufferReader(tail)).schema.to_arrow_schema()
+        return tuple((field.name.lower(), _type_name(field.type)) for field in schema)
+    except (pa.ArrowException, OSError, ValueError):
+        raise Failure.INVALID_FILE.error(f"{file.path} has no valid Parquet footer") from None
+
+
+def _type_name(kind: pa.DataType) -> str:
+    """Leaves out what only tells how the writer held the values in memory."""
+    if isinstance(kind, pa.DictionaryType):
+        return _type_name(kind.value_type)
+    if isinstance(kind, pa.ListType | pa.LargeListType):
+        return f"{_type_name(kind.value_type)}[]"
+    if isinstance(kind, pa.StructType):
+        return str([(field.name, _type_name(field.type)) for field in kind])
+    return str(kind).removeprefix("large_").removesuffix("_view")
+
+
+def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
+    """Makes one scan for each set of files in which no column has two types."""
+    kinds, groups = defaultdict(set), defaultdict(list)
+    for schema in set(schemas.values()):
+        for name, kind in schema:
+            kinds[name].add(kind)
+    for file in source.files:
+        groups[frozenset(one for one in schemas[file] if len(kinds[one[0]]) > 1)].append(file)
+    scans = []
+    for number, files in enumerate(groups.values()):
+        urls = [source.query.files.add(file, lambda: None) for file in files]
+        options = source.given("binary_as_string", "file_row_number")
+        options["union_by_name"] = len({schemas[file] for file in files}) > 1
+        scans.append(source.scan(number, "read_parquet", urls, options))
+    _publish(source, scans)
+
+
+def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
+    names: dict[str, str] = {}
+    for scan in scans:
+        for name in scan.columns:
+            if name != FILE_COLUMN and name not in source.partitions:
+                names.setdefault(name.lower(), name)
+    own = [dict(zip(map(str.lower, scan.columns), scan.types, strict=True)) for scan in scans]
+    common = {key: _common_type(source, [types[key] for types in own if key in types]) for key in names}
+    source.publish(
+        [
+            source.projected(scan, {name: _widened(name, types.get(key), common[key]) for key, name in names.items()})
+            for scan, types in zip(scans, own, strict=True)
+        ]
+    )
+
+
+def _common_type(source: Source, kinds: Sequence[DuckDBPyType]) -> DuckDBPyType:
+    """Returns the type that a UNION gives."""
+    common, *others = kinds
+    for kind in others:
+        if kind != common:
+            left, right = (
+                source.query.connection.sql("SELECT 1").select(expression(None).cast(one)) for one in (common, kind)
+            )
+            (common,) = left.union(right).types
+            common = DOUBLE if common.id == "float" else common
+    return common
+
+
+def _widened(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Expression:
+    """Casts a column, and fails for a value that the cast back does not restore."""
+    if own is None or own.id == "null":
+        return expression(None).cast(common)
+    value = col(name)
+    if own == common:
+        return value
+    same = call("list_contains", call("list_value", value.try_cast(common).try_cast(own)), value)
+    failure = refusal(
+        f"the column {name!r}", value, f"does not fit the type {common} that other files need", _APART_HINT
+    )
+    return choose(value.isnull() | same, value.cast(common), failure)

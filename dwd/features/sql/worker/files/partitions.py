@@ -1,0 +1,53 @@
+"""Chooses the types of Hive partitions. DuckDB would drop an offset, and read 0x10 as 16 and 01-02-03 as the year 1."""
+
+from __future__ import annotations
+
+import datetime as dt
+import re
+from collections.abc import Callable, Sequence
+from urllib.parse import unquote
+
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.read_options import Options
+
+_FOLDER = re.compile(r"(?<=[/\\])([^/\\=?\n]+)=([^/\\=?\n]*)(?=[/\\])")
+_NULLS = {"__HIVE_DEFAULT_PARTITION__", "NULL"}
+_DAY, _TIME = r"\d{4}-\d\d?-\d\d?", r"[ T]\d\d:\d\d(:\d\d(\.\d{1,6}0*)?)?"
+_TYPES: tuple[tuple[str, str, Callable[[str], object]], ...] = (
+    ("BIGINT", r"0|-?[1-9]\d{0,18}", lambda text: int(text).to_bytes(8, signed=True)),
+    ("DATE", _DAY, lambda text: dt.date(*map(int, text.split("-")))),
+    ("TIMESTAMP", f"{_DAY}{_TIME}Z?", dt.datetime.fromisoformat),
+    ("TIMESTAMPTZ", rf"{_DAY}{_TIME}(Z|[-+]\d\d(:?\d\d)?)", dt.datetime.fromisoformat),
+)
+
+
+def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
+    """Returns the type of each partition column. Raises sql.invalid_read."""
+    declared = {name.lower(): kind for name, kind in options.get("hive_types", {}).items()}
+    if options.get("hive_partitioning") is False:
+        return {}
+    found = [dict(reversed(_FOLDER.findall(file.path))) for file in files]
+    if odd := next((file for file, one in zip(files, found, strict=True) if one.keys() != found[0].keys()), None):
+        if declared or options.get("hive_partitioning"):
+            message = f"{files[0].path} and {odd.path} have different partitions"
+            raise Failure.INVALID_READ.error(message, hint="match fewer files, or say hive_partitioning => false")
+        return {}
+    types = {
+        key: declared.pop(key.lower(), "") or _type_of({unquote(one[key]) for one in found} - _NULLS)
+        for key in sorted(found[0])
+    }
+    if declared:
+        message = f"{files[0].path} has no partition {min(declared)!r}"
+        raise Failure.INVALID_READ.error(message, hint="hive_types takes the names of folders such as day=1")
+    return types
+
+
+def _type_of(values: set[str]) -> str:
+    for name, pattern, parse in _TYPES:
+        try:
+            if values and all(re.fullmatch(pattern, value, re.ASCII) and parse(value) for value in values):
+                return name
+        except (ValueError, OverflowError):
+            continue
+    return "VARCHAR"

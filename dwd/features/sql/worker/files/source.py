@@ -1,0 +1,174 @@
+"""One `read(...)` or view while it is bound: its files, which of them are sampled, and the scans that read them.
+
+Invariant: paths and options reach DuckDB as values. A view cannot hold a parameter, so it reads them from a variable.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+import duckdb
+from duckdb import DuckDBPyRelation, Expression, StarExpression, col
+from duckdb.sqltypes import VARCHAR, DuckDBPyType
+
+from dwd.base.errors import DwError
+from dwd.base.sql_text import identifier
+from dwd.base.units import MIB
+from dwd.features.sql.core.catalogue import File
+from dwd.features.sql.core.decoding import decoded
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.read_options import Options
+from dwd.features.sql.worker.files.compression import compression_of, decompressed
+from dwd.features.sql.worker.files.conversion import Conversion, batches, checked_list
+from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call
+from dwd.features.sql.worker.files.partitions import partition_types
+from dwd.features.sql.worker.files.system import SCHEME, URL_PREFIX
+from dwd.features.sql.worker.files.usage import Usage
+from dwd.features.sql.worker.query import Query
+
+SAMPLE_FILES = 32
+SAMPLE_ROWS = 20_480
+SAMPLE_BYTES_MIN, SAMPLE_BYTES_MAX = MIB, 32 * MIB
+SCANS_MAX = 100
+SEPARATE_COLUMNS_MAX, SEPARATE_COLUMN_BYTES = 128, 2 * MIB
+"""A column is converted faster by an expression of its own, for which it needs this much memory in each thread."""
+COLUMNS_MAX = 20_000
+
+
+@dataclass(frozen=True, kw_only=True)
+class Source:
+    query: Query
+    name: str
+    files: Sequence[File]
+    options: Options
+    usage: Usage
+
+    @cached_property
+    def partitions(self) -> dict[str, str]:
+        return partition_types(self.files, self.options)
+
+    def sample(self, *, when_pruned: int) -> Sequence[File]:
+        """Returns files from the first to the last, or only the first few if a filter may spare others."""
+        files = self.files
+        if self.options.get("union_by_name") or self.options.get("sample_size") == -1 or len(files) <= when_pruned:
+            return files
+        keys = [*self.partitions, *(["filename"] if self.options.get("filename") else [])]
+        if any(key.lower() in self.usage.filtered for key in keys):
+            return files[:when_pruned]
+        count = min(len(files), SAMPLE_FILES)
+        return [files[at * (len(files) - 1) // (count - 1)] for at in range(count)]
+
+    def is_sampled(self, rows: int, size: int) -> bool:
+        """Tells whether so many rows and bytes are enough of one file."""
+        if wanted := self.options.get("sample_size"):
+            return bool(0 < wanted <= rows)
+        share = min(len(self.files), SAMPLE_FILES)
+        return (rows * share >= SAMPLE_ROWS and size * share >= SAMPLE_BYTES_MIN) or size * share >= SAMPLE_BYTES_MAX
+
+    def text(self, file: File) -> Iterator[bytes]:
+        """Yields the content in UTF-8. Raises sql.invalid_file."""
+        chunks = self.query.files.chunks(file)
+        if compression := compression_of(file.path, self.options.get("compression", "auto")):
+            chunks = decompressed(chunks, compression, file.path)
+        lenient = bool(self.options.get("ignore_errors"))
+        yield from decoded(chunks, file.path, self.options.get("encoding", "utf-8"), lenient=lenient)
+
+    def given(self, *names: str) -> dict[str, object]:
+        return {name: self.options[name] for name in names if name in self.options}
+
+    def type_named(self, name: str) -> DuckDBPyType:
+        try:
+            return self.query.connection.sqltype(name)
+        except duckdb.Error:
+            hint = "name a type such as VARCHAR, BIGINT, DOUBLE, DECIMAL(18, 2) or DATE"
+            raise Failure.INVALID_READ.error(f"there is no type {name[:64]!r}", hint=hint) from None
+
+    def create_view(self, name: str, reader: str, urls: Sequence[str], options: Options) -> None:
+        """Makes a view of one of DuckDB's readers."""
+        hive = {"hive_types": self.partitions} if self.partitions else {}
+        arguments = {**options, **hive, "hive_partitioning": bool(hive)}
+        view = identifier(name)
+        self.query.connection.execute(f"SET VARIABLE {view} = ?", [{"paths": urls, **arguments}])
+        given = "".join(f", {identifier(option)} => (${view}).{identifier(option)}" for option in arguments)
+        # Without defer_binding DuckDB would open the files here, and again for the statement.
+        self.query.connection.execute(
+            f"CREATE TEMP VIEW {view} WITH (defer_binding) AS FROM {identifier(reader)}((${view}).paths{given})"
+        )
+
+    def scan(self, number: int, reader: str, urls: Sequence[str], options: Options) -> DuckDBPyRelation:
+        """Returns the rows of files that are read alike, with their partitions and FILE_COLUMN."""
+        if number >= SCANS_MAX:
+            message = f"the files have more than {SCANS_MAX} different layouts"
+            raise Failure.TOO_MANY_FILES.error(message, hint="match only the files of one table")
+        name = f"{self.name}#{number}"
+        self.create_view(name, reader, urls, {**options, "filename": FILE_COLUMN})
+        return self.query.connection.sql(f"FROM {identifier(name)}")
+
+    def projected(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
+        """Returns these columns of a scan, and then those that come from the files' keys."""
+        scan, converted = self._converted(
+            scan, {name: one for name, one in columns.items() if isinstance(one, Conversion)}
+        )
+        named = {
+            name.lower(): (converted[name] if isinstance(value, Conversion) else value).alias(name)
+            for name, value in columns.items()
+        }
+        if self.options.get("filename"):
+            if "filename" in named:
+                message = f"{self.files[0].path} has a column 'filename' of its own"
+                raise Failure.INVALID_READ.error(message, hint="leave out the option filename")
+            named["filename"] = call("regexp_replace", col(FILE_COLUMN), URL_PREFIX, f"{SCHEME}://").alias("filename")
+        named |= {key.lower(): col(key) for key in self.partitions}
+        return scan.select(*named.values())
+
+    def publish(self, parts: Sequence[DuckDBPyRelation]) -> None:
+        """Makes the view that the statement names. All parts have the same columns."""
+        _union(parts).create_view(self.name)
+
+    def _converted(
+        self, scan: DuckDBPyRelation, conversions: Mapping[str, Conversion]
+    ) -> tuple[DuckDBPyRelation, dict[str, Expression]]:
+        values = {name: one.text.cast(one.type) for name, one in conversions.items()}
+        needed = [
+            replace(one, name=name)
+            for name, one in conversions.items()
+            if one.type != VARCHAR and self.usage.needs(name)
+        ]
+        limits = self.query.limits
+        if len(needed) <= min(SEPARATE_COLUMNS_MAX, limits.memory_bytes // limits.threads // SEPARATE_COLUMN_BYTES):
+            casts = {f"read#cast{number}": one for number, one in enumerate(needed)}
+            scan = scan.select(StarExpression(), *(one.text.try_cast(one.type).alias(at) for at, one in casts.items()))
+            return scan, values | {one.name: one.checked(cast=col(at)) for at, one in casts.items()}
+        lists = {f"read#batch{number}": batch for number, batch in enumerate(batches(needed))}
+        for name, batch in lists.items():
+            values |= {one.name: call("list_extract", col(name), at) for at, one in enumerate(batch, 1)}
+        return scan.select(
+            StarExpression(), *(checked_list(batch).alias(name) for name, batch in lists.items())
+        ), values
+
+
+def differs_from_sample(file: File, what: str) -> DwError:
+    message = f"{file.path} differs from the sampled files in {what}"
+    return Failure.INVALID_FILE.error(message, hint="union_by_name => true takes the columns from every file")
+
+
+def unique_names(names: Iterable[str]) -> list[str]:
+    """Numbers repeated names as DuckDB does: a, a_1, a_2."""
+    counts: dict[str, int] = {}
+    unique = []
+    for name in names:
+        candidate = name
+        while candidate.lower() in counts:
+            counts[name.lower()] += 1
+            candidate = f"{name}_{counts[name.lower()]}"
+        counts[candidate.lower()] = 0
+        unique.append(candidate)
+    return unique
+
+
+def _union(parts: Sequence[DuckDBPyRelation]) -> DuckDBPyRelation:
+    """Joins halves, because each union binds all that is below it."""
+    half = len(parts) // 2
+    return _union(parts[:half]).union(_union(parts[half:])) if half else parts[0]

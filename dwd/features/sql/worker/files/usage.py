@@ -1,0 +1,153 @@
+"""Tells which columns of its files a statement may depend on. In doubt, it depends on a column."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import nodes, parse
+
+_BY_MAGNITUDE = re.compile(r"sum|avg|mean|min|max|median|quantile\w*|greatest|least|round|abs|[-+*/]")
+_BY_SECOND_ARGUMENT = re.compile(r"arg_?(min|max)\w*|(min|max)_by")
+_ALL = "*"
+_PARSERS = frozenset({"strptime", "try_strptime", "to_date", "to_timestamp"})
+_OF_PLAIN_STAR = frozenset({"class", "type", "relation_name", "query_location", "query_location_length"})
+_POSITION = re.compile(r"[0-9]{1,5}")
+_INEQUALITIES = ("COMPARE_LESS", "COMPARE_GREATER", "COMPARE_BETWEEN")
+
+
+class Usage:
+    """Parses the statement only when it is first asked. All names are in lower case."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    @cached_property
+    def columns(self) -> frozenset[str] | None:
+        """The columns that the statement names, or None if it can see columns without naming them."""
+        tables = {str(node.get(field, "")).lower() for node in self._nodes for field in _table_fields(node)}
+        for node in self._nodes:
+            if (
+                node.get("class") in {"STAR", "POSITIONAL_REFERENCE"}
+                or node.get("type") in ("PIVOT", "SHOW_REF")
+                or node.get("ref_type") == "NATURAL"
+                or node.get("column_name_alias")
+                or any(name.lower() in tables for name in _path(node)[-1:])
+            ):
+                return None
+        return frozenset(name for node in self._nodes for name in _names(node))
+
+    def needs(self, column: str) -> bool:
+        return self.columns is None or column.lower() in self.columns
+
+    @cached_property
+    def filtered(self) -> frozenset[str]:
+        """The columns in its conditions."""
+        clauses = (node[key] for node in self._nodes for key in ("where_clause", "condition", "having") if key in node)
+        return frozenset(name for clause in clauses for node in nodes(clause) for name in _names(node))
+
+    def orders(self, column: str) -> bool:
+        """Tells whether it sorts the column, compares it by size or calculates with it, without a cast."""
+        return not self._ordered_names.isdisjoint((column.lower(), _ALL))
+
+    def sorted_positions(self, table: str) -> set[int]:
+        """Returns the columns, counted from 1, that it orders by number or under an alias such as `t(a, b)`."""
+        return self._positions_by_table.get(table.lower(), set())
+
+    @cached_property
+    def _positions_by_table(self) -> dict[str, set[int]]:
+        aliases = ((node, *one) for node in self._nodes for one in enumerate(node.get("column_name_alias", ()), 1))
+        found: dict[str, set[int]] = {}
+        for node, at in (*self._by_position, *((node, at) for node, at, name in aliases if self.orders(name))):
+            found.setdefault(node.get("table_name", "").lower(), set()).add(at)
+        return found
+
+    @cached_property
+    def _by_position(self) -> list[tuple[Node, int]]:
+        """The expressions and tables that the numbers in ORDER BY lead to, each with the position in it."""
+        entries = (entry for node in self._nodes for entry in node.get("cte_map", {}).get("map", ()))
+        named = {entry["key"].lower(): entry["value"] for entry in entries}
+        literals = ((node, key.get("literal", {})) for node in self._nodes for key in _sort_keys(node))
+        pending = [(node, int(one["text"])) for node, one in literals if _POSITION.fullmatch(one.get("text", ""))]
+        found: dict[tuple[int, int], tuple[Node, int]] = {}
+        while pending:
+            node, at = pending.pop()
+            if (id(node), at) not in found:
+                found[id(node), at] = node, at
+                pending += _origins(node, at, named)
+        return list(found.values())
+
+    @cached_property
+    def _ordered_names(self) -> frozenset[str]:
+        names = {name for node in self._nodes for one in _ordered(node) for name in _column(one)}
+        names.update(name for node, _ in self._by_position for name in _column(node))
+        for node in self._nodes:
+            alias, value = (node["key"], node.get("value")) if "key" in node else (node.get("alias"), node)
+            if str(alias).lower() in names and isinstance(value, dict) and "class" in value:
+                names.update(_column(value))
+                if any(
+                    one.get("class") == "CAST" or one.get("function_name", "").lower() in _PARSERS
+                    for one in nodes(value)
+                ):
+                    names.remove(str(alias).lower())
+        return frozenset(names)
+
+    @cached_property
+    def _nodes(self) -> list[Node]:
+        return list(nodes(parse(self._text, lambda _: 0)))
+
+
+def _table_fields(node: Node) -> tuple[str, ...]:
+    return ("alias", "table_name") if node.get("type") == "BASE_TABLE" else ()
+
+
+def _names(node: Node) -> list[str]:
+    return [name.lower() for name in (*_path(node), *node.get("using_columns", ()))]
+
+
+def _path(node: Node) -> list[str]:
+    """Returns the parts of a column's name. In `price.round()` they are parsed as the function's schema."""
+    qualifiers = node.get("qualified_name", {}).get("path", ())[:-1] if "function_name" in node else ()
+    return list(node.get("column_names", qualifiers))
+
+
+def _column(node: Node) -> list[str]:
+    if node.get("class") == "STAR":
+        return [_ALL]
+    return [name.lower() for name in node.get("column_names", ())[-1:]]
+
+
+def _ordered(node: Node) -> Iterator[Node]:
+    function, selected = node.get("function_name", "").lower(), node.get("select_list", ())
+    if _BY_MAGNITUDE.fullmatch(function):
+        yield from (one["expression"] for one in node.get("arguments", ()))
+    elif _BY_SECOND_ARGUMENT.fullmatch(function):
+        yield from (one["expression"] for one in node.get("arguments", ())[1:])
+    elif node.get("class") in {"COMPARISON", "BETWEEN"} and node["type"].startswith(_INEQUALITIES):
+        yield from (node[side] for side in ("left", "right", "input") if side in node)
+    for key in _sort_keys(node):
+        yield from selected if key["class"] == "STAR" else [key]  # the star is ORDER BY ALL
+
+
+def _sort_keys(node: Node) -> list[Node]:
+    return [one["expression"] for owner in (node, *node.get("modifiers", ())) for one in owner.get("orders", ())]
+
+
+def _origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
+    """Yields where the column at a position of a query or a table comes from. A star means any column."""
+    if node.get("type") == "SET_OPERATION_NODE":
+        yield from ((one, position) for one in node["children"])
+    elif named := with_queries.get(node.get("table_name", "").lower()):
+        yield named["query_node"], position
+    elif "subquery" in node and "class" not in node:
+        yield node["subquery"]["node"], position
+    after_star = False
+    for at, item in enumerate(node.get("select_list", ())[:position], 1):
+        if item["class"] == "STAR":
+            is_plain = not after_star and {field for field, value in item.items() if value} <= _OF_PLAIN_STAR
+            source, after_star = node["from_table"], True
+            yield source if is_plain and source["type"] != "JOIN" else item, position - at + 1
+        elif at == position:
+            yield item, 1

@@ -1,0 +1,80 @@
+"""The life of a worker: get ready, take one order, check it, bind its sources, run it and answer."""
+
+from __future__ import annotations
+
+import os
+
+from dwd.base.json_form import to_json
+from dwd.features.sql.core.frames import Findings, Kind, Protection, Ready
+from dwd.features.sql.core.statements import Dialect, Limits
+from dwd.features.sql.guard.check import check
+from dwd.features.sql.guard.watch import inspect
+from dwd.features.sql.worker import database, sandbox
+from dwd.features.sql.worker.coercion import with_exact_parameters
+from dwd.features.sql.worker.daemon import Daemon
+from dwd.features.sql.worker.executor import Compiled, answer
+from dwd.features.sql.worker.failures import explained
+from dwd.features.sql.worker.files.binding import bind_files, options_hint
+from dwd.features.sql.worker.files.system import FoundFiles
+from dwd.features.sql.worker.numbers import require_exact
+from dwd.features.sql.worker.postgres.introspection import check_with_introspection
+from dwd.features.sql.worker.postgres.parameter_types import inferred_types, with_types
+from dwd.features.sql.worker.postgres.translation.translator import translated
+from dwd.features.sql.worker.query import Query
+from dwd.features.sql.worker.spills import Spills
+from dwd.features.sql.worker.tables.binding import bind_tables
+
+
+def serve_one_query(daemon: Daemon, protections: frozenset[Protection]) -> None:
+    limits = Limits()
+    try:
+        files, spills = FoundFiles(daemon.read, daemon.fail), Spills(daemon.fail)
+        connection = database.connect(files, spills)
+        daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
+        order = daemon.order()
+        limits = order.limits
+        sandbox.limit(limits)
+        if zone := order.statement.settings.get("timezone"):
+            connection.execute("SET GLOBAL TimeZone = ?", [zone])
+        database.lock(connection, spills, limits, order.statement.dialect)
+        query = Query(
+            connection=connection,
+            files=files,
+            daemon=daemon,
+            statement=order.statement,
+            catalogue=order.catalogue,
+            limits=limits,
+        )
+        answer(query, compiled(query))
+    except Exception as error:  # noqa: BLE001 - the caller is told of every kind
+        daemon.fail(*explained(error, limits))
+
+
+def compiled(query: Query) -> Compiled:
+    """Has the statement watched and checked, and binds all that it names."""
+    query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
+    if query.statement.dialect is Dialect.POSTGRES:
+        checked, position = check_with_introspection(query)
+    else:
+        checked = check(query.statement, query.catalogue)
+        position = checked.position
+    query.daemon.options_hint = options_hint(checked)
+    sampled = bind_files(query, checked)
+    if types := inferred_types(query, checked):
+        checked, position = with_types(checked, position, types)
+    if query.statement.dialect is Dialect.POSTGRES:
+        checked, position = translated(query.connection, checked, position)
+    checked = with_exact_parameters(query.connection, checked, query.statement.dialect)
+    require_exact(query.connection, checked.values)
+    scans = bind_tables(query.connection, checked, query.daemon.scan)
+    return Compiled(
+        text=checked.text,
+        values=checked.values,
+        parameters=checked.parameters,
+        parameter_types={name: kind.name for name, kind in types.items()},
+        explain=checked.explain,
+        position=position,
+        scans=scans,
+        sampled=sampled,
+        table_columns=tuple(column.name for table in checked.tables for column in table.columns),
+    )

@@ -1,0 +1,110 @@
+"""Writes the rows of COPY TO STDOUT, each as a CopyData message: [d][4 length][row].
+
+    binary   [11 signature][4 flags][4 length of extensions], rows as in DataRow, [2 the number -1]
+
+Hazard: drivers expect the binary header in the same message as the first row.
+Source: PostgreSQL manual, "COPY", "File Formats".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from duckdb import DuckDBPyRelation
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import CopyFormat, CopyOptions
+from dwd.features.sql.worker.encoders.base import Encoded, Values
+from dwd.features.sql.worker.postgres.rows import PostgresEncoder
+
+_HEADER, _TRAILER = b"PGCOPY\n\xff\r\n\0" + bytes(8), b"\xff\xff"
+_ESCAPES = {"\\": "\\", "\b": "b", "\f": "f", "\n": "n", "\r": "r", "\t": "t", "\v": "v"}
+"""The backslash comes first, because the others add some."""
+
+
+def copy_encoder(options: CopyOptions) -> BinaryCopyEncoder | TextCopyEncoder:
+    return BinaryCopyEncoder() if options.format is CopyFormat.BINARY else TextCopyEncoder(options)
+
+
+class BinaryCopyEncoder:
+    def __init__(self) -> None:
+        self._rows, self._header = PostgresEncoder((True,)), _HEADER
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        return self._rows.select(relation)
+
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        data, at = bytearray(self._rows.encode(batch)), 0
+        data[1:5] = (int.from_bytes(data[1:5]) + len(self._header)).to_bytes(4) + self._header
+        self._header = b""
+        while at < len(data):
+            data[at] = ord("d")
+            at += 1 + int.from_bytes(data[at + 1 : at + 5])
+        return memoryview(data)
+
+    def finish(self) -> bytes:
+        return _message(self._header + _TRAILER)
+
+
+class TextCopyEncoder:
+    """Writes the formats text and csv."""
+
+    def __init__(self, options: CopyOptions) -> None:
+        self._rows, self._options, self._header = PostgresEncoder(()), options, b""
+        self._forced: set[int] = set()
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        names, forced = relation.columns, set(self._options.force_quote)
+        if unknown := forced - {"*", *names}:
+            raise Failure.NO_SUCH_COLUMN.error(f"FORCE_QUOTE names {min(unknown)[:64]!r}, which is not copied")
+        self._forced = {index for index, name in enumerate(names) if forced & {"*", name}}
+        if self._options.header:
+            self._header = self._lines([pa.array([name], pa.binary()) for name in names], ())
+        return self._rows.select(relation)
+
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        header, self._header = self._header, b""
+        return header + self._lines(self._rows.values(batch), self._forced)
+
+    def finish(self) -> bytes:
+        return self._header
+
+    def _lines(self, columns: list[Values], forced: Collection[int]) -> bytes:
+        options = self._options
+        if options.format is CopyFormat.CSV:
+            alone = len(columns) == 1
+            fields = [_quoted(one, options, forced=index in forced, alone=alone) for index, one in enumerate(columns)]
+        else:
+            fields = [_escaped(one, options.delimiter) for one in columns]
+        lines = _join(*(one.fill_null(options.null.encode()) for one in fields), options.delimiter.encode())
+        return b"".join(_message(line + b"\n") for line in lines.to_pylist())
+
+
+def _escaped(values: Values, delimiter: str) -> Values:
+    for sign, letter in {**_ESCAPES, delimiter: _ESCAPES.get(delimiter, delimiter)}.items():
+        values = pc.replace_substring(values, sign, "\\" + letter)
+    return values
+
+
+def _quoted(values: Values, options: CopyOptions, *, forced: bool, alone: bool) -> Values:
+    inside, quote = values, options.quote.encode()
+    for sign in dict.fromkeys((options.escape, options.quote)):
+        inside = pc.replace_substring(inside, sign, options.escape + sign)
+    quoted = _join(quote, inside, quote, b"")
+    if forced:
+        return quoted
+    # A backslash and a dot alone on a line would end the data.
+    reserved = pa.array([options.null, *(["\\."] if alone else [])], pa.binary())
+    special = rf"[\r\n\x{ord(options.delimiter):02x}\x{ord(options.quote):02x}]"
+    return pc.if_else(pc.or_(pc.match_substring_regex(values, special), pc.is_in(values, reserved)), quoted, values)
+
+
+def _join(*pieces: Values) -> Values:
+    """The last piece is the separator."""
+    return pc.binary_join_element_wise(*pieces)
+
+
+def _message(data: bytes) -> bytes:
+    return b"d" + (len(data) + 4).to_bytes(4) + data

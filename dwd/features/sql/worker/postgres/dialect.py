@@ -1,0 +1,80 @@
+"""Has a statement of a PostgreSQL client checked, and binds the functions and catalogue tables that it names."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.base.errors import DwError
+from dwd.base.sql_text import identifier
+from dwd.features.sql.core.errors import Failure, position
+from dwd.features.sql.core.statements import Value
+from dwd.features.sql.guard.check import check
+from dwd.features.sql.guard.checked import Checked, Read, Vocabulary
+from dwd.features.sql.guard.edits import edited, origin
+from dwd.features.sql.guard.reads import PATTERNS_MAX
+from dwd.features.sql.postgres.core.parameters import elements_of
+from dwd.features.sql.postgres.core.settings import DATABASE, SCHEMA
+from dwd.features.sql.worker.postgres.contents import Contents
+from dwd.features.sql.worker.postgres.functions import FUNCTIONS, define
+from dwd.features.sql.worker.postgres.relations import COLUMNS, INFORMATION, table_of
+from dwd.features.sql.worker.postgres.rewriter import INFORMATION_SCHEMA, Rewriter
+from dwd.features.sql.worker.postgres.translation.columns import SET_FUNCTIONS
+from dwd.features.sql.worker.query import Query
+
+_RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".")): name for name in COLUMNS}
+"""The tables of the catalogue, by the path that the edited text has for them."""
+
+
+def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
+    """Returns the statement as it may run, and what turns a byte offset into its text into the caller's position."""
+    rewriting = Rewriter(query.statement)
+    text = edited(query.statement.text, rewriting.edits)
+
+    def original(place: int) -> int:
+        return origin(text, rewriting.edits, len(text[: place - 1].encode())) + 1
+
+    # The guard lets a refused function pass only if it is replaced for this very query.
+    functions = FUNCTIONS & rewriting.names
+    vocabulary = Vocabulary(
+        qualifiers=frozenset({(SCHEMA,), (DATABASE, SCHEMA)}),
+        relations=frozenset(_RELATIONS),
+        functions=functions,
+        table_functions=functions & {"pg_get_keywords"} | SET_FUNCTIONS,
+    )
+    try:
+        checked = check(replace(query.statement, text=text, parameters=rewriting.values), query.catalogue, vocabulary)
+    except DwError as error:
+        if place := position(error):
+            error.fields["position"] = original(place)
+        raise
+    connection, contents = (
+        query.connection,
+        Contents(query.catalogue, query.statement.settings, query.statement.cursors),
+    )
+    define(connection, functions, contents)
+    for path in checked.relations:
+        name = _RELATIONS[path]
+        connection.register(name, table_of(name, contents.rows(name)))
+        if len(path) > 1:
+            connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
+            connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
+    reads = tuple(_with_lists(read, query.statement.parameters.values()) for read in checked.reads)
+    return replace(checked, reads=reads), lambda offset: original(checked.position(offset))
+
+
+def _with_lists(read: Read, parameters: Collection[Value]) -> Read:
+    """Drivers such as psycopg send a list of strings without a type, as the text `{a,b}`."""
+
+    def listed(value: Value) -> tuple[str, ...]:
+        with suppress(ValueError):
+            if isinstance(value, str) and value in parameters and None not in (found := elements_of(value)):
+                return tuple(map(str, found))
+        return ()
+
+    patterns = () if read.patterns[1:] else listed(read.patterns[0])
+    if len(patterns) > PATTERNS_MAX:
+        raise Failure.INVALID_READ.error(f"read() takes a list of at most {PATTERNS_MAX} patterns")
+    lists = {name: found for name in ("names", "nullstr") if (found := listed(read.options.get(name)))}
+    return replace(read, patterns=patterns or read.patterns, options={**read.options, **lists})

@@ -1,0 +1,147 @@
+"""Edits the forms with which drivers read the catalogue, and defines the functions that only they call.
+
+It runs before the dialect. Invariants: an edit holds no value, and the guard checks the edited text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import LiteralString
+
+from dwd.base.errors import DwError
+from dwd.base.sql_text import identifier
+from dwd.features.sql.core.errors import position
+from dwd.features.sql.core.statements import Mode
+from dwd.features.sql.guard.checked import Checked
+from dwd.features.sql.guard.edits import Edit, edited, origin
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.worker.postgres.contents import TYPE_FUNCTIONS, Contents
+from dwd.features.sql.worker.postgres.dialect import check_postgres
+from dwd.features.sql.worker.postgres.placeholders import read_placeholders, require_named_columns, with_numbers
+from dwd.features.sql.worker.query import Query
+
+_NOTHING = Token(Kind.SIGN, "", 0, 0)
+_OID_TYPES = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
+_EQUALITY = frozenset({"=", "<>", "!="})
+_LITERALS = frozenset({Kind.STRING, Kind.PARAMETER})
+_MACROS: Mapping[str, tuple[LiteralString, str]] = {
+    "pg_collation_is_visible": ("(a) AS a IS NOT NULL", ""),
+    "pg_get_serial_sequence": ("(a, b) AS NULL::VARCHAR", ""),
+    "pg_my_temp_schema": ("() AS 0::BIGINT", ""),
+    "regproc_number": ("(a) AS getvariable('functions')[a]::BIGINT", "functions"),
+    "regtype_names": (
+        "(a) AS list_transform(a, lambda v: coalesce(getvariable('types')[v::VARCHAR], v::VARCHAR))",
+        "types",
+    ),
+    "set_config": (
+        "(a, b, c) AS if(getvariable('settings')[lower(a)] = b, b, error('a query cannot change a setting; use SET'))",
+        "settings",
+    ),
+}
+"""Each function's definition, and the lookup of `Contents` that it reads."""
+
+
+def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int]]:
+    """Does what `check_postgres` does, after the edits."""
+    describes = query.statement.mode is Mode.DESCRIBE and not query.statement.parameters
+    reads = read_placeholders(query.statement.text) if describes else []
+    forms = _Forms(query.statement.text).edits()
+    edits = sorted([*reads, *(one for one in forms if not any(read.start <= one.start < read.end for read in reads))])
+    text = edited(query.statement.text, edits)
+
+    def original(place: int) -> int:
+        return origin(text, edits, len(text[: place - 1].encode())) + 1
+
+    try:
+        checked, inner = check_postgres(replace(query, statement=replace(query.statement, text=text)))
+    except DwError as error:
+        if place := position(error):
+            error.fields["position"] = original(place)
+        raise
+    if reads:
+        require_named_columns(checked)
+    if describes:
+        checked = with_numbers(checked)
+    lower = text.lower()
+    for name, (definition, lookup) in _MACROS.items():
+        if name in lower:
+            query.connection.execute(f"CREATE TEMP MACRO {identifier(name)}{definition}")
+            if lookup:
+                pairs = Contents(query.catalogue, query.statement.settings).lookup(lookup)
+                statement = f"SET VARIABLE {identifier(lookup)} = map(?::VARCHAR[], ?::VARCHAR[])"
+                query.connection.execute(statement, [list(pairs), list(pairs.values())])
+    return checked, lambda offset: original(inner(offset))
+
+
+class _Forms:
+    def __init__(self, text: str) -> None:
+        self._tokens = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+
+    def edits(self) -> Iterator[Edit]:
+        names = {token.name for token in self._tokens}
+        opened: list[int] = []
+        for index, token in enumerate(self._tokens):
+            if token.word == "(":
+                opened.append(index)
+            elif token.word == ")" and opened:
+                yield from self._cast_call(opened.pop(), index)
+            elif (
+                token.word == "::"
+                and self._at(index - 1).name
+                and self._at(self._path_start(index - 1) - 1).word != "::"
+            ):
+                yield from self._cast_of_column(index)
+            elif token.name in TYPE_FUNCTIONS and "pg_type" in names:
+                yield from self._function_column(index)
+            elif token.word == "*" and self._at(index - 1).word == "distinct" and "typeinfo_tree" in names:
+                # asyncpg looks array types up with this query, and would look up bigint[] for it without end.
+                # The column is always NULL, because there are no composite types.
+                yield Edit(token.end, token.end, " REPLACE (attrtypoids::VARCHAR[] AS attrtypoids)")
+
+    def _cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
+        """CAST(x AS regclass) becomes the call that the dialect makes of x::regclass."""
+        cast, kind, keyword = self._at(opening - 1), self._at(closing - 1), self._at(self._path_start(closing - 1) - 1)
+        if cast.word == "cast" and keyword.word == "as" and kind.name in _OID_TYPES:
+            is_name = self._at(opening + 1).kind in _LITERALS
+            yield Edit(cast.start, cast.end, f"{kind.name}_{'oid' if is_name else 'name'}")
+            yield Edit(keyword.start, kind.end)
+
+    def _cast_of_column(self, index: int) -> Iterator[Edit]:
+        cast, last = self._at(index), self._path_end(index + 1)
+        kind, first, second = self._at(last), self._at(last + 1), self._at(last + 2)
+        start = self._at(self._path_start(index - 1)).start
+        if (kind.name, first.word, second.word) == ("regtype", "[", "]"):
+            yield Edit(start, start, " regtype_names(")
+            yield Edit(cast.start, second.end, ")")
+        elif kind.name in _OID_TYPES and first.word in _EQUALITY and self._literal_type(last + 2) == kind.name:
+            # The other side is an oid, so this one must not become a name.
+            yield Edit(start, start, f" {kind.name}_oid(")
+            yield Edit(cast.start, kind.end, ")")
+
+    def _literal_type(self, index: int) -> str:
+        is_cast = self._at(index).kind in _LITERALS and self._at(index + 1).word == "::"
+        return self._at(self._path_end(index + 2)).name if is_cast else ""
+
+    def _function_column(self, index: int) -> Iterator[Edit]:
+        """A column such as typreceive shows a function's name, but compares with numbers as its oid."""
+        start = self._path_start(index)
+        sides = ((start - 1, start - 2), (index + 1, self._path_end(index + 2)))
+        others = [self._at(other) for sign, other in sides if self._at(sign).word in _EQUALITY]
+        if self._at(index + 1).word != "::" and any(one.kind is Kind.NUMBER or one.name == "oid" for one in others):
+            yield Edit(self._at(start).start, self._at(start).start, " regproc_number(")
+            yield Edit(self._at(index).end, self._at(index).end, ")")
+
+    def _path_start(self, index: int) -> int:
+        """Returns the first token of a name with up to two qualifiers."""
+        for _ in range(2):
+            index -= 2 * (self._at(index - 1).word == ".")
+        return index
+
+    def _path_end(self, index: int) -> int:
+        for _ in range(2):
+            index += 2 * (self._at(index + 1).word == ".")
+        return index
+
+    def _at(self, index: int) -> Token:
+        return self._tokens[index] if 0 <= index < len(self._tokens) else _NOTHING

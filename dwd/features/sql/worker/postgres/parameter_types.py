@@ -1,0 +1,157 @@
+"""Infers the types of parameters that a client has left open. Drivers such as asyncpg encode values by them.
+
+As in PostgreSQL, a parameter has the type to which it is cast, or that of the expression with which it is compared or
+combined. The argument of a function has the first common type that the function takes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import TypeAlias
+
+from dwd.features.sql.core.statements import Dialect, Mode
+from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.guard.edits import Edit, edited, origin
+from dwd.features.sql.guard.tokens import Kind, tokens
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.postgres.core.settings import infers_types
+from dwd.features.sql.postgres.core.types import BY_NAME, JSON, TEXT, PgType, type_of
+from dwd.features.sql.worker.query import Query
+from dwd.features.sql.worker.syntax.expressions import cast, constant, mapped, operands
+from dwd.features.sql.worker.syntax.inference import TypedTree
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+_COMMON = tuple(BY_NAME[name] for name in ("text", "float8", "int8", "int4", "timestamptz", "interval", "_text"))
+_SAME_TYPE = frozenset({"+", "-", "*", "/", "//", "%", "greatest", "least", "nullif", "mod", "list_value"})
+_OWN_CASTS = frozenset({"oid", "jsonb"})
+"""DuckDB lacks these types, or takes them for others."""
+_FLOAT = re.compile(rb"float\b", re.IGNORECASE)
+"""To PostgreSQL it is a double."""
+
+_Position: TypeAlias = Callable[[int], int]
+_Hint: TypeAlias = tuple[Node, Node | PgType, bool]
+"""A node that may be a parameter, its type or an expression of that type, and whether it is an array of those."""
+
+
+def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
+    """Returns types only where a PostgreSQL client asks for a description. Parameters that stay text are left out."""
+    statement = query.statement
+    declared = {str(number) for number, oid in enumerate(statement.parameter_oids, 1) if oid}
+    wanted = set(checked.parameters) - statement.parameters.keys() - declared
+    if not wanted or (statement.dialect, statement.mode) != (Dialect.POSTGRES, Mode.DESCRIBE):
+        return {}
+    # asyncpg's own lookup of types passes a list, whatever the program around it does.
+    if not infers_types(statement.settings) and "typeinfo_tree" not in statement.text:
+        return {}
+    inference = _Inference(TypedTree(query.connection, checked), wanted, checked.text.encode())
+    return {name: kind for name, kind in inference.types().items() if kind is not TEXT}
+
+
+def with_types(checked: Checked, position: _Position, types: Mapping[str, PgType]) -> tuple[Checked, _Position]:
+    """Casts the parameters, so that the columns are described as they will be once the client sends these types."""
+    targets = {name: kind.duckdb.replace("FLOAT", "REAL") for name, kind in types.items()}
+    edits = [
+        Edit(token.start, token.end, f"({token.text}::{targets[token.text[1:]]})")
+        for token in tokens(checked.text)
+        if token.kind is Kind.PARAMETER and token.text[1:] in types
+    ]
+    text = edited(checked.text, edits)
+    return replace(checked, text=text), lambda at: position(len(checked.text[: origin(text, edits, at)].encode()))
+
+
+class _Inference:
+    def __init__(self, tree: TypedTree, wanted: set[str], text: bytes) -> None:
+        self._tree, self._wanted, self._text = tree, wanted, text
+        self._types: dict[str, PgType] = {}
+
+    def types(self) -> dict[str, PgType]:
+        order = sorted(self._tree.scopes.order, key=lambda one: one[0].get("class") != "CAST")
+        for node, place in order:
+            for use, source, is_array in _hints(node):
+                if self._is_open(use) and (kind := self._kind_of(source)):
+                    kind = BY_NAME.get(f"_{kind.name}", TEXT) if is_array else kind
+                    if function_name(node) not in _SAME_TYPE or self._fits(use, kind, node, place.parents):
+                        self._types[use["identifier"]] = kind
+        for node, place in order:
+            for use in filter(self._is_open, operands(node) if "function_name" in node else ()):
+                fitting = (kind for kind in _COMMON if self._fits(use, kind, node, place.parents))
+                self._types[use["identifier"]] = next(fitting, TEXT)
+        return self._types
+
+    def _is_open(self, node: Node) -> bool:
+        return _is_parameter(node) and node["identifier"] in self._wanted and node["identifier"] not in self._types
+
+    def _kind_of(self, source: Node | PgType) -> PgType | None:
+        if isinstance(source, PgType):
+            return source
+        name = self._type_of(source, self._types)
+        written = (one["query_location"] for one in nodes(source.get("type_expr", {})) if "query_location" in one)
+        if name.startswith("FLOAT") and any(_FLOAT.match(self._text, at) for at in written):
+            name = name.replace("FLOAT", "DOUBLE")
+        kind = type_of(name) if name else None
+        return TEXT if kind is JSON and name != JSON.duckdb else kind
+
+    def _fits(self, use: Node, kind: PgType, call: Node, parents: tuple[Node, ...]) -> bool:
+        """A comparison around the call has to bind too: in `modified > now() - $1`, only an interval fits."""
+        around = (one for one in parents[-1:] if one["class"] in {"COMPARISON", "BETWEEN"})
+        node = next((one for one in around if function_name(call) == "-"), call)
+        return bool(self._type_of(node, {**self._types, use["identifier"]: kind}))
+
+    def _type_of(self, node: Node, types: Mapping[str, PgType]) -> str:
+        def typed(one: Node) -> Node | None:
+            kind = types.get(one.get("identifier", ""))
+            # Some functions refuse NULL while they are bound, such as round() for its digits.
+            return cast(constant(1 if kind.category == "N" else None), kind.duckdb) if kind else None
+
+        return self._tree.type_of(mapped(node, typed))
+
+
+def _hints(node: Node) -> Iterator[_Hint]:
+    kind = node.get("type")
+    if kind == "OPERATOR_CAST":
+        written = [one.get("type_name", "").lower() for one in nodes(node.get("type_expr", {}))]
+        own = next((BY_NAME[name] for name in written if name in _OWN_CASTS), None)
+        yield node["child"], own or node, own is not None and "list" in written
+    elif kind == "LIMIT_MODIFIER":
+        yield from ((node[field], BY_NAME["int8"], False) for field in ("limit", "offset") if field in node)
+    elif function_name(node) in {"round", "trunc"}:
+        yield from ((digits, BY_NAME["int4"], False) for digits in arguments(node)[1:])
+    elif node.get("subquery_type") == "ANY":
+        scalar = {field: value for field, value in node.items() if field != "child"}
+        yield node["child"], scalar | {"subquery_type": "SCALAR", "comparison_type": "INVALID"}, False
+        for selected in node["subquery"]["node"].get("select_list", ()):
+            if function_name(selected) == "unnest":
+                yield from ((array, node["child"], True) for array in arguments(selected))
+    yield from ((condition, BY_NAME["bool"], False) for condition in _conditions(node))
+    peers = _peers(node)
+    are_rows = all(function_name(one) == "row" for one in peers)
+    for group in zip(*map(arguments, peers), strict=False) if are_rows else [peers]:
+        if peer := next((one for one in group if not _is_parameter(one)), None):
+            yield from ((one, peer, False) for one in group)
+
+
+def _conditions(node: Node) -> list[Node]:
+    if node.get("class") == "CONJUNCTION" or node.get("type") == "OPERATOR_NOT":
+        return list(node["children"])
+    return [node[field] for field in ("where_clause", "having", "when_expr", "condition") if field in node]
+
+
+def _peers(node: Node) -> list[Node]:
+    """Returns the expressions below a node that share one type."""
+    match node.get("class"):
+        case "COMPARISON":
+            return [node["left"], node["right"]]
+        case "BETWEEN":
+            return [node["input"], node["lower"], node["upper"]]
+        case "CASE":
+            return [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
+        case "OPERATOR" if node["type"] in {"COMPARE_IN", "COMPARE_NOT_IN", "OPERATOR_COALESCE", "ARRAY_CONSTRUCTOR"}:
+            return list(node.get("children", ()))
+        case _:
+            return arguments(node) if function_name(node) in _SAME_TYPE else []
+
+
+def _is_parameter(node: Node) -> bool:
+    return node.get("class") == "PARAMETER"

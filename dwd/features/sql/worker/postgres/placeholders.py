@@ -1,0 +1,73 @@
+"""Lets a statement be described although DuckDB needs the value of a parameter to bind it.
+
+Invariant: a placeholder never gives rows. The session refuses a result whose types differ from their description.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import pairwise
+
+from dwd.base.sql_text import identifier
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Checked
+from dwd.features.sql.guard.edits import Edit
+from dwd.features.sql.guard.reads import READS_MAX
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+_CONSTANT_FROM = {
+    "round": 1,
+    "trunc": 1,
+    "quantile_cont": -1,
+    "quantile_disc": -1,
+    "percentile_cont": 0,
+    "percentile_disc": 0,
+}
+"""The index of each function's first argument that must not be NULL while it is bound."""
+_NO_COLUMNS = frozenset({"current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"})
+
+
+def read_placeholders(text: str) -> list[Edit]:
+    """Replaces each read() that has parameters by a subquery with a NULL column for each name in the text."""
+    found = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+    calls = [call for call in _reads(found) if any(token.kind is Kind.PARAMETER for token in call)]
+    if not 0 < len(calls) <= READS_MAX:
+        return []
+    # A name that first stands behind AS or a bracket is an alias, which a column would hide from GROUP BY.
+    before = {token.name: earlier.word for earlier, token in reversed(list(pairwise(found))) if token.name}
+    names = [name for name, word in before.items() if word not in {"as", ")"} and name not in _NO_COLUMNS]
+    columns, edits = ", ".join(f"NULL AS {identifier(name)}" for name in names), []
+    for call in calls:
+        uses = " AND ".join(f"{token.text} IS NULL" for token in call if token.kind is Kind.PARAMETER)
+        edits.append(Edit(call[0].start, call[-1].end, f"(SELECT {columns} WHERE {uses})"))
+    return edits
+
+
+def require_named_columns(checked: Checked) -> None:
+    """A star would list the columns of a placeholder."""
+    if any(node.get("class") == "STAR" for node in nodes(checked.tree)):
+        message = "the columns of read() are not known before its parameters have values"
+        hint = "name and cast the columns, as in SELECT id::bigint FROM read($1), or query a view"
+        raise Failure.INVALID_READ.error(message, hint=hint)
+
+
+def with_numbers(checked: Checked) -> Checked:
+    """Gives a value to digits and fractions, as in round(x, $1). The type of the result does not depend on it."""
+    calls = [node for node in nodes(checked.tree) if function_name(node) in _CONSTANT_FROM]
+    needed = [one for call in calls for one in arguments(call)[_CONSTANT_FROM[function_name(call)] :]]
+    names = {node["identifier"] for one in needed for node in nodes(one) if node.get("class") == "PARAMETER"}
+    return replace(checked, values={**checked.values, **dict.fromkeys(names, 1)})
+
+
+def _reads(found: Sequence[Token]) -> Iterator[Sequence[Token]]:
+    start = depth = 0
+    for index, (earlier, token) in enumerate(pairwise(found)):
+        if depth:
+            depth += (token.word == "(") - (token.word == ")")
+            if not depth:
+                yield found[start : index + 2]
+        elif (earlier.name, token.word) == ("read", "("):
+            start, depth = index, 1

@@ -1,0 +1,165 @@
+"""Edits the few forms that PostgreSQL's clients write and DuckDB does not read.
+
+Invariants: an edit holds only constants, never a value. The guard checks the edited text, so no edit is trusted.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+from collections.abc import Iterator
+from contextlib import suppress
+
+from dwd.features.sql.core.statements import Statement, Value
+from dwd.features.sql.guard.edits import Edit
+from dwd.features.sql.guard.tokens import Kind, Token, tokens
+from dwd.features.sql.postgres.core.parameters import elements_of
+from dwd.features.sql.postgres.core.types import BY_OID, PgType
+
+INFORMATION_SCHEMA = "information"
+"""It stands in for information_schema, in which DuckDB lets nobody create a view."""
+
+_NOTHING = Token(Kind.SIGN, "", 0, 0)
+_NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
+_TYPES = {"name": "VARCHAR"}
+_CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
+_EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
+_EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
+"""A value of this class has the declared type without a cast. Tables can push such a parameter down."""
+
+
+class Rewriter:
+    def __init__(self, statement: Statement) -> None:
+        self._statement = statement
+        self._tokens = [token for token in tokens(statement.text) if token.kind is not Kind.COMMENT]
+        self._partners = _partners(self._tokens)
+        self.values = dict(statement.parameters)
+        self.names = {token.name for token in self._tokens}
+        """All that the edited text may call."""
+        if "format" in self.names:
+            self.names.add("quote_ident")  # for %I
+        self._aliases = {one.name for index, one in enumerate(self._tokens) if self._at(index + 1).word != "."}
+        """A schema's name that also stands alone is an alias, and hides the schema's tables."""
+        self.edits: list[Edit] = []
+        for edit in sorted(self._edits()):
+            if not self.edits or edit.start >= self.edits[-1].end:
+                self.edits.append(edit)
+
+    def _edits(self) -> Iterator[Edit]:
+        clauses = [""]
+        for index, token in enumerate(self._tokens):
+            word = token.word
+            if word in {"(", "["}:
+                clauses.append("")
+            elif word in {")", "]"} and len(clauses) > 1:
+                clauses.pop()
+            elif word == "select" or (word in _CLAUSES and clauses[-1]):  # trim(x FROM y) has no clauses
+                clauses[-1] = word
+            if token.kind is Kind.PARAMETER:
+                yield from self._parameter(index)
+            elif word in {"->", "#"}:
+                yield from self._json_operator(index)
+            elif word == "::":
+                yield from self._cast(index)
+            elif word == "string_to_array" and clauses[-1] == "from" and self._at(index - 1).word in {"from", ","}:
+                # A function among the tables is a table of one row.
+                if (end := self._partners.get(index + 1)) is not None:
+                    yield Edit(token.start, token.start, "unnest([")
+                    yield Edit(self._at(end).end, self._at(end).end, "])")
+            else:
+                yield from self._name(index)
+
+    def _name(self, index: int) -> Iterator[Edit]:
+        token, following = self._at(index), self._at(index + 1)
+        if token.word == "operator" and following.word == "(" and self._at(index + 2).name == "pg_catalog":
+            if (end := self._partners.get(index + 1)) is not None:
+                yield Edit(token.start, self._at(index + 3).end, " ")
+                yield Edit(self._at(end).start, self._at(end).end, " ")
+        elif token.word == "collate" and (last := self._at(self._unqualified(index + 1))).name == "default":
+            yield Edit(token.start, last.end, " ")
+        elif following.word == "." and token.name in {"pg_catalog", "information_schema"}:
+            is_call = self._at(index + 3).word == "("
+            if is_call or token.name not in self._aliases:
+                is_table = token.name == "information_schema" and not is_call
+                yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
+
+    def _cast(self, index: int) -> Iterator[Edit]:
+        """A name that is cast to regclass becomes its oid, and an oid becomes its name."""
+        cast, kind = self._at(index), self._at(self._unqualified(index + 1))
+        if kind.name in _TYPES:
+            yield Edit(kind.start, kind.end, _TYPES[kind.name])
+        elif kind.name in _NAMES_OF_OIDS:
+            is_name = self._at(index - 1).kind in {Kind.STRING, Kind.PARAMETER}
+            function = f"{kind.name}_{'oid' if is_name else 'name'}"
+            self.names.add(function)
+            start = self._at(self._operand(index - 1)).start
+            yield Edit(start, start, f" {function}(")
+            yield Edit(cast.start, kind.end, ")")
+
+    def _json_operator(self, index: int) -> Iterator[Edit]:
+        """DuckDB gives -> the lowest precedence, and cannot read #>. It reads other names as PostgreSQL reads these."""
+        token = self._at(index)
+        for written, name in (("->", "~>"), ("#>>", "~/>>"), ("#>", "~/>")):
+            if self._statement.text.startswith(written, token.start) and self._at(index - 1).word != "<":
+                yield Edit(token.start, token.start + len(written), f" {name} ")
+                return
+
+    def _parameter(self, index: int) -> Iterator[Edit]:
+        """Casts a parameter to its declared type, so that a description of the result holds for any value."""
+        token, oids = self._at(index), self._statement.parameter_oids
+        name = token.text[1:]
+        value = self.values.get(name)
+        if isinstance(value, str) and self._is_array(index):
+            with suppress(ValueError):
+                self.values[name] = tuple(elements_of(value))
+        number = int(name) if name.isascii() and name.isdigit() and len(name) < 6 else 0
+        kind = BY_OID.get(oids[number - 1]) if 0 < number <= len(oids) else None
+        if kind is not None and _needs_cast(kind, value) and self._at(index - 1).word not in {"=>", ":="}:
+            target = kind.duckdb.replace("FLOAT", "REAL")  # PostgreSQL's float is a double
+            if self._at(index + 1).word == "[":  # the subscript would be read as a part of the type
+                yield Edit(token.start, token.start, "(")
+                yield Edit(token.end, token.end, f"::{target})")
+            else:
+                yield Edit(token.end, token.end, f"::{target} ")
+
+    def _is_array(self, index: int) -> bool:
+        """Returns whether the token stands where only an array can: in ANY or ALL, or before a cast to one."""
+        if self._at(index + 1).word == "::":
+            return self._at(self._unqualified(index + 2) + 1).word == "["
+        return self._at(index - 2).word in {"any", "all"} and self._partners.get(index - 1) == index + 1
+
+    def _operand(self, index: int) -> int:
+        """Returns the first token of the operand that ends with this one."""
+        while True:
+            if self._at(index).word in {")", "]"}:
+                index = self._partners.get(index, index)
+                before = self._at(index - 1)
+                index -= bool(before.name) and before.end == self._at(index).start
+            if self._at(index - 1).word not in {".", "::"} or index < 2:
+                return index
+            index -= 2
+
+    def _unqualified(self, index: int) -> int:
+        return index + 2 if self._at(index).name == "pg_catalog" and self._at(index + 1).word == "." else index
+
+    def _at(self, index: int) -> Token:
+        return self._tokens[index] if 0 <= index < len(self._tokens) else _NOTHING
+
+
+def _needs_cast(kind: PgType, value: Value) -> bool:
+    """Text stays as open as a literal. A cast to DECIMAL would round a number."""
+    scalar = kind.element or kind
+    if scalar.duckdb == "VARCHAR":
+        return False
+    return value is None or not (scalar.name == "numeric" or type(value) is _EXACT.get(kind.name))
+
+
+def _partners(found: list[Token]) -> dict[int, int]:
+    """Returns for each bracket the one that closes or opens it."""
+    partners, opened = {}, []
+    for index, token in enumerate(found):
+        if token.word in {"(", "["}:
+            opened.append(index)
+        elif token.word in {")", "]"} and opened:
+            partners[index] = opened.pop()
+            partners[partners[index]] = index
+    return partners

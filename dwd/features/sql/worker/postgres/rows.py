@@ -1,0 +1,224 @@
+"""Writes rows as DataRow messages: [D][4 length][2 columns], then for each column [4 length, or -1 for NULL][value].
+
+DuckDB formats the values and Arrow joins them, a whole batch at a time. Only arrays, nested JSON, and binary
+numerics and intervals go through Python one by one.
+
+Source: PostgreSQL manual, "Message Formats"; dwd.features.sql.postgres.core.parameters draws the binary forms.
+"""
+
+from __future__ import annotations
+
+import array
+import re
+import struct
+import sys
+from collections.abc import Callable, Mapping
+from itertools import islice
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from duckdb import (
+    CaseExpression,
+    ColumnExpression,
+    ConstantExpression,
+    DuckDBPyRelation,
+    Expression,
+    FunctionExpression,
+    LambdaExpression,
+    sqltype,
+)
+from duckdb.sqltypes import VARCHAR, DuckDBPyType
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.postgres.core.frontend import spread
+from dwd.features.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
+from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, joined
+from dwd.features.sql.worker.encoders.lines import finite
+from dwd.features.sql.worker.postgres.nested_json import unquoted, with_strings
+from dwd.features.sql.worker.postgres.translation.text_forms import corrections
+
+_ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
+_NULL = (-1).to_bytes(4, signed=True)
+_NEEDS_QUOTES = re.compile(rb'^$|^null$|[\s{},"\\]', re.IGNORECASE)
+_INTERVAL = re.compile(
+    r"(?:(-?\d+) years? ?)?(?:(-?\d+) mons? ?)?(?:([-+]?\d+) days? ?)?(?:([-+]?)(\d+):(\d+):(\d+)(?:\.(\d+))?)?"
+)
+
+
+class PostgresEncoder:
+    def __init__(self, binary_columns: tuple[bool, ...]) -> None:
+        self._binary = binary_columns
+        self._kinds: list[PgType] = []
+        self._types: list[DuckDBPyType] = []
+
+    def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        self._types = relation.types
+        self._kinds = [type_of(str(kind)) for kind in relation.types]
+        self._binary = spread(self._binary, len(self._kinds))
+        each = zip(map(_flat, columns_of(relation), relation.types), self._types, self._binary, strict=True)
+        return relation.project(*(_selected(column, str(kind), binary=binary) for column, kind, binary in each))
+
+    def encode(self, batch: pa.RecordBatch) -> Encoded:
+        fields: list[Values] = []
+        lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
+        for values in self.values(batch):
+            sizes: Values = pc.binary_length(values)
+            fields += (_big_endian(sizes.fill_null(-1)), values)
+            lengths = pc.add(lengths, sizes.fill_null(0))
+        return joined([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
+
+    def values(self, batch: pa.RecordBatch) -> list[Values]:
+        """Returns the bytes of each value, column by column."""
+        each = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
+        return [_written(_restored(column, source), kind, binary=binary) for column, source, kind, binary in each]
+
+    def finish(self) -> bytes:
+        return b""
+
+
+def _flat(column: Expression, kind: DuckDBPyType) -> Expression:
+    """A nested value becomes JSON. What is JSON already stays as it is, because DuckDB would round its numbers."""
+    if not _is_nested(kind):
+        return column
+    return FunctionExpression("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
+
+
+def _restored(values: Values, kind: DuckDBPyType) -> Values:
+    """Completes what `_flat` began. NaN and the infinities become strings, as in PostgreSQL's JSON."""
+    if not _is_nested(kind):
+        return values
+    if _holds_json(kind):
+        values = pa.array([text and unquoted(text, kind) for text in values.to_pylist()], pa.string())
+    return finite(values)
+
+
+def _is_nested(kind: DuckDBPyType) -> bool:
+    return type_of(str(kind)) is JSON and str(kind) != JSON.duckdb
+
+
+def _holds_json(kind: DuckDBPyType) -> bool:
+    return str(with_strings(kind)) != str(kind)
+
+
+def _selected(column: Expression, source: str, *, binary: bool) -> Expression:
+    """Returns what DuckDB computes of a column, whose type in DuckDB is `source`."""
+    kind = type_of(source)
+    if kind.element is not None:
+        element = _selected(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
+        return FunctionExpression("list_transform", column, LambdaExpression("element", element))
+    value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
+    if not binary or kind.name in _FROM_TEXT:
+        text = _AS_TEXT.get(kind.name, _text)(value)
+        for pattern, replacement in corrections(source):
+            text = _call("regexp_replace", text, pattern, replacement, "g")
+        return text
+    if kind.name == "uuid":
+        return FunctionExpression("unhex", _call("replace", _text(value), "-", ""))
+    return _text(value) if kind.name == "json" else value
+
+
+def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
+    """Returns the bytes of each value."""
+    if kind.element is not None:
+        elements = iter(_written(pc.list_flatten(values), kind.element, binary=binary).to_pylist())
+        write = _binary_array if binary else _text_array
+        sizes = pc.list_value_length(values).to_pylist()
+        return pa.array(
+            [None if n is None else write(list(islice(elements, n)), kind.element) for n in sizes], pa.binary()
+        )
+    if binary and kind.name in _FROM_TEXT:
+        return pa.array([text and _FROM_TEXT[kind.name](text) for text in values.to_pylist()], pa.binary())
+    if not binary or kind.size < 0 or kind.name == "uuid":
+        return values.cast(pa.binary())
+    if kind.name == "bool":
+        values = values.cast(pa.int8())
+    elif kind.name == "date":
+        values = _since_2000(values.view(pa.int32()), EPOCH_DAYS)
+    elif kind.name.startswith("timestamp"):
+        values = _since_2000(values.view(pa.int64()), EPOCH_MICROSECONDS)
+    return pc.if_else(values.is_valid(), _big_endian(values), pa.scalar(None, pa.binary()))
+
+
+def _big_endian(numbers: Values) -> Values:
+    """Returns the bytes of each number. Those of a NULL mean nothing."""
+    width = numbers.type.byte_width
+    swapped = array.array(_ARRAY_CODES[width])
+    swapped.frombytes(
+        memoryview(numbers.buffers()[1] or b"").cast("B")[numbers.offset * width :][: len(numbers) * width]
+    )
+    if sys.byteorder == "little":
+        swapped.byteswap()
+    return pa.Array.from_buffers(pa.binary(width), len(numbers), [None, pa.py_buffer(swapped)]).cast(pa.binary())
+
+
+def _since_2000(counts: Values, epoch: int) -> Values:
+    """DuckDB's infinities are the largest number and its negative. PostgreSQL's are the largest and the smallest."""
+    largest = (1 << counts.type.bit_width - 1) - 1
+    late, early = pc.equal(counts, pa.scalar(largest)), pc.equal(counts, pa.scalar(-largest))
+    shift = pc.if_else(late, 0, pc.if_else(early, 1, epoch)).cast(counts.type)
+    try:
+        return pc.subtract_checked(counts, shift)
+    except pa.ArrowInvalid:
+        raise Failure.OUT_OF_RANGE.error("a date is too early for the binary format", hint="cast it to text") from None
+
+
+def _numeric(text: str) -> bytes:
+    whole, _, fraction = text.lstrip("-").partition(".")
+    before, after = -(-len(whole) // 4), -(-len(fraction) // 4)
+    padded = whole.rjust(4 * before, "0") + fraction.ljust(4 * after, "0")
+    digits = [int(padded[at : at + 4]) for at in range(0, len(padded), 4)]
+    sign = NUMERIC_NEGATIVE if text.startswith("-") else 0
+    return struct.pack(f"!HhHH{len(digits)}H", len(digits), before - 1, sign, len(fraction), *digits)
+
+
+def _interval(text: str) -> bytes:
+    found = _INTERVAL.fullmatch(text)
+    if found is None:
+        raise Failure.OUT_OF_RANGE.error("an interval has no binary form", hint="cast it to text")
+    years, months, days, sign, hours, minutes, seconds, fraction = found.groups("0")
+    microseconds = ((int(hours) * 60 + int(minutes)) * 60 + int(seconds)) * 1_000_000 + int(fraction.ljust(6, "0"))
+    return struct.pack("!qii", -microseconds if sign == "-" else microseconds, int(days), 12 * int(years) + int(months))
+
+
+def _text_array(elements: list[bytes | None], _kind: PgType) -> bytes:
+    return b"{%s}" % b",".join(b"NULL" if element is None else _quoted(element) for element in elements)
+
+
+def _quoted(element: bytes) -> bytes:
+    if not _NEEDS_QUOTES.search(element):
+        return element
+    return b'"%s"' % element.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
+
+
+def _binary_array(elements: list[bytes | None], kind: PgType) -> bytes:
+    if not elements:
+        return struct.pack("!iiI", 0, 0, kind.oid)
+    head = struct.pack("!iiIii", 1, None in elements, kind.oid, len(elements), 1)
+    return head + b"".join(_NULL if one is None else len(one).to_bytes(4) + one for one in elements)
+
+
+def _call(name: str, value: Expression, *constants: str) -> Expression:
+    return FunctionExpression(name, value, *map(ConstantExpression, constants))
+
+
+def _text(value: Expression) -> Expression:
+    return value.cast(VARCHAR)
+
+
+def _float(value: Expression) -> Expression:
+    finite = _call("regexp_replace", _text(value), r"\.0$", "")
+    return (
+        CaseExpression(FunctionExpression("isnan", value), ConstantExpression("NaN"))
+        .when(FunctionExpression("isinf", value), _call("replace", _text(value), "inf", "Infinity"))
+        .otherwise(finite)
+    )
+
+
+_AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
+    "bool": lambda value: _call("regexp_extract", _text(value), "."),
+    "bytea": lambda value: FunctionExpression("||", ConstantExpression("\\x"), _call("lower", _call("hex", value))),
+    "float4": _float,
+    "float8": _float,
+}
+_FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _numeric, "interval": _interval}
+"""The types whose binary form is made from their text."""

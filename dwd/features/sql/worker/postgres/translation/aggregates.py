@@ -1,0 +1,53 @@
+"""Translates aggregate functions."""
+
+from __future__ import annotations
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
+from dwd.features.sql.worker.tables.constants import function_name
+
+
+def _collected(context: Context, value: Node, *separator: Node) -> Node:
+    """PostgreSQL sorts the values for DISTINCT, and takes a NULL separator for an empty one."""
+    if function_name(context.node) == "array_agg":
+        require_one_dimension(context, value)
+    rest = (constant("") if context.is_null(one) else one for one in separator)
+    node = call(context.node["function_name"], value, *rest, like=context.node)
+    if node.get("distinct") and node["class"] == "FUNCTION" and not _orders(node) and value["class"] != "CONSTANT":
+        if any(one.get("distinct") and _orders(one) for one in nodes(value)):  # each level would double the query
+            raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
+        order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
+        node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
+    return node
+
+
+def _percentile(context: Context, _: Node) -> None:
+    """DuckDB would round the result to the scale of the values."""
+    for order in _orders(context.node):
+        if context.kind(order["expression"]) in {"decimal", "real"}:
+            order["expression"] = cast(order["expression"], "DOUBLE")
+
+
+def _mode(context: Context) -> Node | None:
+    """Of values that are equally frequent, PostgreSQL takes the first in the given order."""
+    if len(orders := _orders(context.node)) != 1:
+        return None
+    values = call("list", orders[0]["expression"], like=context.node | {"order_bys": {"type": "ORDER_MODIFIER"}})
+    return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
+
+
+def _orders(node: Node) -> list[Node]:
+    return list(node.get("order_bys", {}).get("orders", ()))
+
+
+RULES: Rules = {
+    "array_agg string_agg(_, _?)": _collected,
+    "quantile_cont(_)": _percentile,
+    "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
+    "mode()": _mode,
+    "every(_)": lambda context, value: call("bool_and", value, like=context.node),
+    "corr regr_slope regr_intercept(_, _)": lambda context, *_: fill("nullif($1, 'NaN'::DOUBLE)", context.node),
+}

@@ -1,0 +1,125 @@
+"""Translates arithmetic and rounding."""
+
+from __future__ import annotations
+
+from typing import LiteralString
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.worker.postgres.translation.casts import significant
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
+from dwd.features.sql.worker.postgres.translation.literals import typed
+from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    constant,
+    digits_of,
+    evaluating_once,
+    fill,
+    literal_of,
+)
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+_NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
+_OPERATORS = frozenset("+-*/")
+_NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
+    THEN error('a product has too many decimals; cast its factors to numeric(38, n) or float8')
+    ELSE $1::DECIMAL(28, 9) END"""
+
+
+def widened(context: Context, given: list[Node]) -> list[Node]:
+    """PostgreSQL computes in double precision where a `real` meets another type of number."""
+    kinds = [context.kind(one) for one in given]
+    if {"int", "decimal"}.isdisjoint(kinds):
+        return given
+    return [cast(one, "DOUBLE") if kind == "real" else one for one, kind in zip(given, kinds, strict=True)]
+
+
+def _operator(context: Context, left: Node, right: Node) -> Node:
+    name = function_name(context.node)
+    left, right = widened(context, [_beside(context, left, right), _beside(context, right, left)])
+    kinds = {context.kind(left), context.kind(right)}
+    widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
+    if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
+        # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
+        return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
+    if name == "/" and kinds <= {"int", ""}:
+        name = "//"
+    elif name == "/" and kinds <= {"int", "decimal"} and 0 < max(scales) <= 9:
+        # A quotient of whole numbers is rounded only once, so 0.3 / 0.1 is 3.
+        sql: LiteralString = "round($1::DOUBLE * $3) / round($2::DOUBLE * $3)"
+        return as_kind("numeric", fill(sql, left, right, constant(10 ** max(scales))))
+    elif name == "*" and min(scales) >= FREE_SCALE:
+        left, right = fill(_NARROWED, left), fill(_NARROWED, right)
+    elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(one or 10 for one in widths):
+        # DuckDB would keep the product within 18 digits.
+        each = zip((left, right), widths, scales, strict=True)
+        left, right = (cast(one, f"DECIMAL(19,{scale})") if width else one for one, width, scale in each)
+    return call(name, left, right, like=context.node)
+
+
+def _beside(context: Context, node: Node, other: Node) -> Node:
+    """An untyped operand takes the type of the other one."""
+    is_open = "identifier" in node and context.is_null(node)
+    if not (is_open or context.is_untyped(node)):
+        return node
+    kind = context.kind(other)
+    target = "DECIMAL(18,3)" if kind in {"decimal", "numeric"} else context.type_of(other)
+    if kind in _NUMBERS:
+        return cast(node, target) if is_open else typed(context, node, target)
+    is_difference = function_name(context.node) == "-" and kind in {"date", "timestamp", "timestamptz"}
+    return typed(context, node, target) if is_difference else node
+
+
+def _to_whole(context: Context, value: Node) -> Node | None:
+    if function_name(value) == "/":
+        return None
+    return as_kind("numeric", call(function_name(context.node), cast(significant(context, value), "DOUBLE")))
+
+
+def _to_digits(context: Context, value: Node, digits: Node) -> Node:
+    name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
+    if not 0 <= scale < FREE_SCALE:
+        return as_kind("numeric" if context.kind(value) == "numeric" else "decimal", context.node)
+    if context.kind(value) == "numeric":
+        value = cast(significant(context, value), "DECIMAL(38,18)")
+    return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
+
+
+def _finite(context: Context, *given: Node) -> Node:
+    result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
+    check = f"NOT isfinite({result}) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
+    sql = f"CASE WHEN {check} THEN error('a power is out of range or not a real number') ELSE {result} END"
+    return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2]))
+
+
+def without_overflow(context: Context, node: Node) -> Node:
+    """Returns arithmetic on floats that fails where finite operands give infinity, and any other node as it is."""
+    has_float = any(one.get("postgres_kind") in {"float", "real"} for one in arguments(node))
+    if function_name(node) not in _OPERATORS or not has_float or context.kind(node) not in {"float", "real"}:
+        return node
+    terms = _terms(node)
+    finite = [fill("isfinite($1::DOUBLE)", one) for one in terms]
+    test = {"class": "CONJUNCTION", "type": "CONJUNCTION_AND", "children": [call("isinf", node), *finite]}
+    return evaluating_once(fill("CASE WHEN $1 THEN error('a float is out of range') ELSE $2 END", test, node), terms)
+
+
+def _terms(node: Node) -> list[Node]:
+    is_operator = function_name(node) in _OPERATORS and node.get("postgres_kind") in {"float", "real"}
+    return [term for one in arguments(node) for term in _terms(one)] if is_operator else [node]
+
+
+RULES: Rules = {
+    "+ - * / %(_, _)": _operator,
+    "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
+    "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
+    "round trunc floor ceil ceiling(numeric)": _to_whole,
+    "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
+    "sign(_)": lambda context, _: as_kind("decimal", context.node),
+    "round trunc(int|decimal|numeric, _)": _to_digits,
+    "^ pow power(_, _)": _finite,
+    "exp(_)": _finite,
+    "width_bucket(_, _, _, _)": template("""CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
+        WHEN $1 + $2 + $3 + $4 IS NOT NULL
+        THEN least(greatest(floor(($1 - $2) * $4 / ($3 - $2)), -1), $4)::INT + 1 END"""),
+}

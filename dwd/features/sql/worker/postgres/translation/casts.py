@@ -1,0 +1,137 @@
+"""Translates casts. TRY_CAST and the names of types that only DuckDB has keep DuckDB's meaning."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+from typing import LiteralString
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, unsupported
+from dwd.features.sql.worker.postgres.translation.literals import array, read
+from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, unannotated
+from dwd.features.sql.worker.tables.constants import function_name
+
+FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
+_INTEGERS = frozenset({"smallint", "integer", "bigint", "int", "int2", "int4", "int8"})
+_MOMENTS = frozenset({"date", "timestamp", "timestamptz"})
+_READ = _INTEGERS | _MOMENTS | {"bool", "boolean", "time", "interval", "bytea", "jsonb"}
+_MODIFIER = re.compile(r"\(\s*(\d{1,8})\s*\)")
+_PADDED = re.compile(r"(?i)(char|character|nchar|bpchar)\b(?!\s+varying)")
+# These two make the cast itself fail. A call of error() would keep DuckDB from pushing the filter down.
+_WHOLE: LiteralString = r"regexp_replace($1, '^[-+\s\d]*[.eE].*', '(not an integer) \0')"
+_ISO: LiteralString = (
+    r"regexp_replace($1, '^\s*\d\d?[-/ ].*|^.*( [AaPp][Mm]| \w[ES]T| UTC[-+].*)$', '(not ISO 8601) \0')"
+)
+_BYTES: LiteralString = r"""CASE WHEN regexp_full_match($1, '\\x([[:xdigit:]]{2})*') THEN unhex($1[3:])
+    WHEN contains($1, '\') THEN error('a computed bytea needs the hex format') ELSE encode($1) END"""
+_FITS: LiteralString = """CASE WHEN abs($1::DECIMAL(38, 19)::DOUBLE - $1::DOUBLE) > abs($1::DOUBLE) * 1e-14
+    THEN error('a numeric has more than 19 decimals; cast to numeric(38, n) or float8') ELSE $1 END"""
+_ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
+
+
+def translate_cast(context: Context, node: Node) -> Node | None:
+    if node.get("try_cast"):
+        return None
+    return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _by_spelling(context, node)
+
+
+def _by_spelling(context: Context, node: Node) -> Node | None:
+    target, child = node["type_expr"], node["child"]
+    word, spelling = context.first_word(target), context.spelling(target)
+    modifier = int(found[1]) if (found := _MODIFIER.search(spelling)) else None
+    name = target["type_name"].lower()
+    if spelling == '"char"':
+        if context.place.clause == "select_list" and not context.place.parents and not context.reads_catalogue:
+            raise unsupported('a column of the type "char"', "cast it to text")
+        return _to_text(context, child, 1, is_padded=False)
+    if name in {"varchar", "text", "bpchar"}:
+        is_padded = bool(_PADDED.match(spelling))
+        return _to_text(context, child, modifier or int(is_padded and name != "bpchar"), is_padded=is_padded)
+    if name in {"decimal", "numeric"}:
+        return _to_numeric(context, node)
+    if word == "float":
+        return cast(child, "DOUBLE" if (modifier or 53) > 24 else "FLOAT")
+    if modifier is not None and word in {"time", "timestamp", "timestamptz"} and modifier <= 6:
+        zone = "TZ" if "with" in spelling.lower().split() else ""
+        value = cast(child, word.upper() + zone)
+        return value if modifier == 6 else fill(_ROUNDED_TIME, value, constant(10 ** (6 - modifier)))
+    if modifier is not None and word == "bit":
+        raise unsupported("bit(n)", "use bin() or the operators on integers")
+    return _to_scalar(context, node, name) if name in _READ or word in _READ else None
+
+
+def significant(context: Context, node: Node) -> Node:
+    """Returns the digits of a floating-point number as text, without the last ones, which are rounding errors."""
+    if context.kind(node) == "numeric":
+        return fill("CASE WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END", node)
+    return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
+
+
+def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
+    child = node["child"]
+    if (text := context.text(child)) is not None:
+        return read(context, text, "JSONB" if name == "jsonb" else context.type_of(node), child)
+    if name == "jsonb":
+        return as_kind("jsonb", cast(child, "JSON"))
+    if name == "bytea" and context.kind(child) == "text":
+        return fill(_BYTES, child)
+    if name in _INTEGERS | _MOMENTS and context.kind(child) == "text":
+        return node | {"child": fill(_WHOLE if name in _INTEGERS else _ISO, child)}
+    if name in _INTEGERS and context.kind(child) == "numeric" and function_name(child) != "trunc":
+        return node | {"child": call("round", cast(significant(context, child), "DOUBLE"))}
+    return None
+
+
+def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> Node:
+    """A char(n) is kept without its trailing spaces, which count only when it is written."""
+    if (known := context.text(child)) is not None:
+        known = known[: length or None]
+        text = context.string(known.rstrip(" ") if is_padded else known, child)
+    else:
+        text = call("left", as_text(context, child), constant(length)) if length else as_text(context, child)
+        text = call("rtrim", text, constant(" ")) if is_padded else text
+    return cast(text, "VARCHAR") | ({"padded_to": length} if is_padded and length else {})
+
+
+def _to_numeric(context: Context, node: Node) -> Node | None:
+    child: Node = node["child"]
+    kind = context.kind(child)
+    digits = significant(context, child) if kind in {"float", "real", "numeric"} else child
+    if node["type_expr"].get("children"):
+        return None if digits is child else node | {"child": digits}
+    if isinstance(value := context.value(child), str | Decimal):
+        return read(context, str(value), FREE_NUMERIC, child)
+    if context.is_null(child):
+        return None
+    if context.type_of(child).startswith("DECIMAL"):
+        return child
+    if kind in {"int", "decimal", "bool"}:
+        return cast(child, "DECIMAL(38,0)" if "HUGE" in context.type_of(child) else "DECIMAL(20,0)")
+    is_rounded = any(function_name(one) in {"round", "trunc"} for one in context.place.parents[-1:])
+    return cast(digits if is_rounded else fill(_FITS, digits), FREE_NUMERIC)
+
+
+def _to_array(context: Context, node: Node) -> Node | None:
+    """Applies the cast to each element, if DuckDB's own cast would differ."""
+    child, element = node["child"], node["type_expr"]["children"][0]
+    scalar = unannotated(node) | {"type_expr": element}
+    null = scalar | {"child": constant(None)}
+    null = translate_cast(context, null) or null
+    value = context.value(child)
+    texts = [one for one in value if isinstance(one, str | None)] if isinstance(value, tuple) else []
+    if isinstance(value, str) or any(texts):
+        name = context.type_of(null) or "VARCHAR"
+        child = (
+            read(context, value, f"{name}[]", child) if isinstance(value, str) else array(context, texts, name, child)
+        )
+        if not element.get("children"):
+            return child
+    if context.kind(child) == "array" and '"NULL"' not in context.type_of(child):
+        variable = element_of(context.type_of(child))
+        each = translate_cast(context, scalar | {"child": variable})
+        if each and not (each.get("child") is variable and context.kind(each) == "text"):
+            return for_each(child, each)
+    plain = null.get("type_expr", element)
+    return node | {"child": child, "type_expr": node["type_expr"] | {"children": [plain]}}

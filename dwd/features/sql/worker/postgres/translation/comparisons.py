@@ -1,0 +1,62 @@
+"""Translates comparisons of rows, `real`, `char(n)` and `jsonb`."""
+
+from __future__ import annotations
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.worker.postgres.translation.context import Context
+from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, mapped, operands
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+_EQUAL = "COMPARE_EQUAL"
+
+
+def comparison(context: Context, node: Node) -> Node | None:
+    """Translates a comparison, BETWEEN or IN."""
+    given = list(operands(node))
+    if all(function_name(one) == "row" for one in given):
+        return _of_rows(context, node["type"], [arguments(one) for one in given])
+    origins = [context.scopes.definition(one) for one in given]
+    changed = {}
+    if any(one.get("postgres_kind") == "jsonb" for one in origins):
+        changed = {id(one): fill("json_normalize($1::JSON)", one) for one in given}
+    elif any("padded_to" in one for one in origins):
+        changed = {id(one): call("rtrim", one, constant(" ")) for one in given if context.is_untyped(one)}
+    elif node["class"] != "OPERATOR":
+        fractions = [one for one in given if literal_of(one, "NUMERIC")]
+        if fractions and any(context.kind(one) == "real" for one in given if one not in fractions):
+            changed = {id(one): cast(one, "DOUBLE") for one in fractions}
+    return mapped(node, lambda one: changed.get(id(one))) if changed else None
+
+
+def null_test(_: Context, node: Node) -> Node | None:
+    """A row is NULL, or is not NULL, if that holds for all of its fields."""
+    (row,) = node["children"]
+    fields = arguments(row) if function_name(row) == "row" else []
+    return _joined("AND", [node | {"children": [one]} for one in fields]) if fields else None
+
+
+def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
+    """Compares field by field, because DuckDB takes a NULL in a row for an ordinary value."""
+    left, *others = rows
+    if not left or any(len(one) != len(left) for one in others) or "DISTINCT" in how or "BETWEEN" in how:
+        return None
+
+    def test(kind: str, one: Node, other: Node) -> Node:
+        one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
+        node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
+        coerce_operands(context, node)
+        return node
+
+    if "THAN" not in how:
+        each = [_joined("AND", [test(_EQUAL, *pair) for pair in zip(left, row, strict=True)]) for row in others]
+        return fill("NOT $1" if "NOT" in how else "$1", _joined("OR", each))
+    *pairs, last = zip(left, others[0], strict=True)
+    result = test(how, *last)
+    for pair in reversed(pairs):
+        result = fill("$1 OR $2 AND $3", test(how.removesuffix("OREQUALTO"), *pair), test(_EQUAL, *pair), result)
+    return result
+
+
+def _joined(word: str, tests: list[Node]) -> Node:
+    return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": tests} if tests[1:] else tests[0]

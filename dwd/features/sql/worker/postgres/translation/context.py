@@ -1,0 +1,175 @@
+"""What the rules of the translation can ask about an expression: its type in PostgreSQL, its value and its spelling."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import LiteralString, TypeAlias
+
+import duckdb
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Value
+from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.postgres.core.types import type_of
+from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
+from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
+from dwd.features.sql.worker.syntax.scopes import Place
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
+"""Rules by their signatures, such as "round trunc(int|decimal, _)". The first one that matches is applied.
+
+A signature has names, and then the kind of each argument: `_` is any, `?` makes it optional, `...` is any more.
+A rule takes the context and the arguments. It returns None to leave the call as it is.
+"""
+
+_KINDS = dict.fromkeys(("int2", "int4", "int8"), "int") | {"float4": "real", "float8": "float", "numeric": "decimal"}
+_KEEPS_KIND = re.compile(
+    r"[-+*%^@]|//?|abs|mod|sum|min|max|greatest|least|nullif|lag|lead|(first|last)_value|round|trunc|floor|ceil(ing)?"
+    r"|sqrt|ln|log|exp|pow(er)?"
+)
+_STATISTICS = re.compile(r"avg|variance|stddev|(var|stddev)_(pop|samp)")
+_GIVES_INT4 = re.compile(r"(\w+_)?length|strlen|strpos|position|cardinality|generate_series|ntile")
+_WORD = re.compile(rb"\w*")
+
+
+class Context(TypedTree):
+    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
+        super().__init__(connection=connection, checked=checked)
+        self._source = checked.text.encode()
+        self._parameters = max((int(name) for name in checked.parameters if name.isdecimal()), default=0)
+        self._names = (*checked.parameters, *checked.values)  # SHOW TABLES has a value of its own
+        self._derived_names: dict[Value, str] = {}
+        self.node: Node = {}
+        """The node that is being translated."""
+        self.place = Place()
+        self.reads_catalogue = bool(checked.relations)
+        self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
+
+    def kind(self, node: Node) -> str:
+        """Returns PostgreSQL's type in outline, such as "int", "float", "text", "date" or "array", or "" if unknown.
+
+        "decimal" is a `numeric` that DuckDB holds exactly, and "numeric" is one that it holds as a DOUBLE.
+        """
+        if "postgres_kind" not in node:
+            name = self.type_of(node)
+            kind = kind_of(name)
+            if name in INTEGERS or kind in {"float", "json"}:
+                origin = self.scopes.definition(node)
+                kind = origin.get("postgres_kind") or self._derived(origin, kind)
+                if united := self.scopes.united(node):
+                    kinds = {self.kind(one) for one in (origin, *united) if one["class"] != "STAR"}
+                    kind = next((one for one in ("float", "real", "numeric", "decimal") if one in kinds), kind)
+                kind = "float" if name == "DOUBLE" and kind not in {"numeric", "float"} else kind
+            node["postgres_kind"] = kind
+        return str(node["postgres_kind"])
+
+    def _derived(self, node: Node, kind: str) -> str:
+        name = node.get("function_name", "").lower()
+        given = arguments(node) if _KEEPS_KIND.fullmatch(name) or _STATISTICS.fullmatch(name) else branches(node)
+        kinds = {self.kind(one) for one in given} - {"", "text"}
+        if not kinds or not kinds <= {"int", "decimal", "numeric"}:
+            return "float" if "float" in kinds else kind
+        if kind == "float":
+            return "numeric" if kinds != {"int"} or _STATISTICS.fullmatch(name) else kind
+        return "int" if kinds == {"int"} and (name != "sum" or self._is_int4(given[0])) else "decimal"
+
+    def _is_int4(self, node: Node) -> bool:
+        origin = self.scopes.definition(node)
+        name = origin.get("function_name", "")
+        if given := arguments(origin) if name != "sum" and _KEEPS_KIND.fullmatch(name) else branches(origin):
+            return all(self.kind(one) in {"date", ""} or self._is_int4(one) for one in given)
+        return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
+
+    def value(self, node: Node) -> Value:
+        """Returns the value of a string literal or of a parameter."""
+        return self.values[node["identifier"]] if "identifier" in node else literal_of(node, "STRING")
+
+    def is_untyped(self, node: Node) -> bool:
+        """Returns whether the node is a string that takes its type from its context."""
+        return isinstance(self.value(node), str)
+
+    def is_null(self, node: Node) -> bool:
+        """Every parameter is NULL while a statement is only described."""
+        if node["class"] == "CAST":
+            return self.is_null(node["child"])
+        if function_name(node) == "||":
+            return any(map(self.is_null, arguments(node)))
+        return self.value(node) is None if "identifier" in node else literal_of(node, "NULL_LITERAL") is not None
+
+    def text(self, node: Node) -> str | None:
+        """Returns the value of a string that is known before the query runs."""
+        if node["class"] == "CAST" and node["type_expr"]["type_name"].lower() in {"varchar", "text"}:
+            return self.text(node["child"])
+        if function_name(node) in {"||", "concat"}:
+            parts = list(map(self.text, arguments(node)))
+            return None if None in parts else "".join(map(str, parts))
+        return value if isinstance(value := self.value(node), str) else None
+
+    def required_text(self, node: Node, what: str) -> str | None:
+        """Returns None for NULL, and refuses a string that is computed from rows."""
+        if (text := self.text(node)) is None and not self.is_null(node):
+            raise unsupported(f"a computed {what}", "write it as a literal, or send it as a parameter")
+        return text
+
+    def string(self, text: str | None, origin: Node) -> Node:
+        """Returns a node for a string that was derived from `origin`. What came as a parameter stays a parameter."""
+        if text is None or not any("identifier" in one for one in nodes(origin)):
+            return constant(text)
+        return origin if self.value(origin) == text else self.parameter(text)
+
+    def parameter(self, value: Value) -> Node:
+        """Equal values get one parameter, so that an expression still matches its repetition in GROUP BY."""
+        if value not in self._derived_names:
+            number = self._parameters + len(self._derived_names) + 1
+            name = str(number) if self._parameters else f"{max(self._names, key=len)}_{number}"
+            self._derived_names[value], self.values[name] = name, value
+        name = self._derived_names[value]
+        return {"class": "PARAMETER", "type": "VALUE_PARAMETER", "identifier": name}
+
+    def spelling(self, node: Node) -> str:
+        """Returns the caller's text of a node. The parser gives `char` and `varchar`, for example, the same node."""
+        start = node.get("query_location", len(self._source))
+        return self._source[start : start + node.get("query_location_length", 0)].decode(errors="ignore")
+
+    def first_word(self, node: Node) -> str:
+        found = _WORD.match(self._source, node.get("query_location", len(self._source)))
+        return found[0].decode().lower() if found else ""
+
+    def is_filter(self) -> bool:
+        """Returns whether NULL and false have the same effect where the current node stands."""
+        in_condition = self.place.clause in {"where_clause", "condition", "having"}
+        return in_condition and all(one["class"] == "CONJUNCTION" for one in self.place.parents)
+
+
+def branches(node: Node) -> list[Node]:
+    """Returns the expressions among which CASE or COALESCE chooses."""
+    if node["class"] == "CASE":
+        return [*(check["then_expr"] for check in node["case_checks"]), node["else_expr"]]
+    return node["children"] if node["type"] == "OPERATOR_COALESCE" else []
+
+
+def template(sql: LiteralString) -> Callable[..., Node]:
+    """Returns the rule that puts the arguments in the places of $1, $2 and so on."""
+    return lambda _, *given: fill(sql, *given)
+
+
+def kind_of(name: str) -> str:
+    if name.endswith("]"):
+        return "array"
+    kind = type_of(name).name
+    if kind in {"text", "json"} and name != "JSON" and not name.startswith("VARCHAR"):
+        return name.partition("(")[0].lower()
+    return _KINDS.get(kind, kind)
+
+
+def as_kind(kind: str, node: Node) -> Node:
+    """Notes PostgreSQL's type of a node where DuckDB's type does not tell it."""
+    return node | {"postgres_kind": kind}
+
+
+def unsupported(what: str, hint: str) -> DwError:
+    return Failure.NOT_SUPPORTED.error(f"{what} is not supported on the PostgreSQL port", hint=hint)

@@ -1,0 +1,109 @@
+"""Translates the functions that build JSON. They join texts, so that spaces and digits are PostgreSQL's."""
+
+from __future__ import annotations
+
+from typing import LiteralString
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, kind_of
+from dwd.features.sql.worker.postgres.translation.text_forms import (
+    as_text,
+    by_type,
+    element_of,
+    fields_of,
+    for_each,
+    joined,
+)
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
+from dwd.features.sql.worker.tables.constants import function_name
+
+_KEY: LiteralString = "coalesce(to_json($1)::VARCHAR, error('the key of a JSON object is NULL'))"
+_SORTED: LiteralString = """list_transform(list_sort(list_transform(map_entries(map_from_entries($1)),
+    lambda "#pair": (strlen("#pair".key), "#pair".key, "#pair".value))), lambda "#pair": ("#pair"[2], "#pair"[3]))"""
+"""Puts pairs into the order of `jsonb`. A repeated key is an error."""
+
+
+def _is_binary(context: Context) -> bool:
+    return "jsonb" in context.node["function_name"].lower()
+
+
+def _document(context: Context, text: Node) -> Node:
+    return as_kind("jsonb" if _is_binary(context) else "json", cast(text, "JSON"))
+
+
+def _text(context: Context, value: Node) -> Node:
+    """Returns the JSON of a value as text, and NULL for NULL."""
+    name = context.type_of(value)
+    match kind_of(name):
+        case "json" | "decimal":
+            return by_type(context, value)
+        case "float" | "real":
+            return fill(r"""regexp_replace($1, '^-?[IN].*', '"\0"')""", by_type(context, value))
+        case "array":
+            return _array(context, value, name, ",")
+        case "struct" | "tuple" if '"NULL"' not in name:
+            pairs = [(constant(key), one) for key, one in fields_of(context, value).items()]
+            return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", value, _object(context, pairs, ":", ","))
+        case "timestamp" | "timestamptz":
+            value = fill(r"regexp_replace(replace($1::VARCHAR, ' ', 'T'), '[+-]\d\d$', '\0:00')", value)
+        case "bytea" | "interval":
+            value = by_type(context, value)
+        case _:
+            pass
+    return fill("to_json($1)::VARCHAR", value)
+
+
+def _member(context: Context, value: Node) -> Node:
+    return fill("coalesce($1, 'null')", _text(context, value))
+
+
+def _array(context: Context, values: Node, array_type: str, comma: str) -> Node:
+    texts = for_each(values, _member(context, element_of(array_type)))
+    return fill("'[' || $1 || ']'", joined(texts, constant(", " if _is_binary(context) else comma)))
+
+
+def _object(context: Context, pairs: list[tuple[Node, Node]], colon: str, comma: str) -> Node:
+    if _is_binary(context):
+        known = {(context.text(key) or "").encode(): (key, value) for key, value in pairs}
+        if b"" in known:
+            return _of_pairs(context, call("list_value", *(_pair(context, *one) for one in pairs)))
+        pairs, colon, comma = [known[key] for key in sorted(known, key=lambda key: (len(key), key))], ": ", ", "
+    members = (call("concat", fill(_KEY, as_text(context, k)), constant(colon), _member(context, v)) for k, v in pairs)
+    return fill("'{' || $1 || '}'", call("concat_ws", constant(comma), constant(None), *members))
+
+
+def _pair(context: Context, key: Node, value: Node) -> Node:
+    return call("row", as_text(context, key), _member(context, value))
+
+
+def _of_pairs(context: Context, pairs: Node) -> Node:
+    space = constant("" if _is_binary(context) else " ")
+    member = fill("""$1 || $2 || ': ' || "#element"[2]""", fill(_KEY, fill('"#element"[1]')), space)
+    members = for_each(fill(_SORTED, pairs) if _is_binary(context) else pairs, member)
+    return fill("'{' || $2 || $1 || $2 || '}'", joined(members, constant(", ")), space)
+
+
+def _built(context: Context, *given: Node) -> Node:
+    if function_name(context.node).endswith("array"):
+        members = call("concat_ws", constant(", "), constant(None), *(_member(context, one) for one in given))
+        return _document(context, fill("'[' || $1 || ']'", members))
+    if len(given) % 2:
+        raise Failure.INVALID_QUERY.error("a key of a JSON object has no value", hint="give keys and values in turn")
+    return _document(context, _object(context, list(zip(given[::2], given[1::2], strict=True)), " : ", ", "))
+
+
+def _aggregated(context: Context, *given: Node) -> Node:
+    if given[1:]:
+        return _document(context, _of_pairs(context, call("list", _pair(context, *given), like=context.node)))
+    comma = ", \n " if context.kind(given[0]) in {"array", "struct", "tuple"} else ", "
+    values = call("list", *given, like=context.node)
+    return _document(context, _array(context, values, f"{context.type_of(given[0])}[]", comma))
+
+
+RULES: Rules = {
+    "to_json to_jsonb row_to_json array_to_json(_)": lambda context, value: _document(context, _text(context, value)),
+    "json_agg jsonb_agg(_)": _aggregated,
+    "json_object_agg jsonb_object_agg(_, _)": _aggregated,
+    "json_build_object jsonb_build_object json_build_array jsonb_build_array(...)": _built,
+}

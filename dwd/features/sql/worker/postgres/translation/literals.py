@@ -1,0 +1,165 @@
+"""Reads literals, and parameters that are text, as PostgreSQL's input functions do."""
+
+from __future__ import annotations
+
+import json
+import re
+from decimal import Decimal
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.postgres.core.parameters import BOOLEANS, elements_of
+from dwd.features.sql.worker.coercion import DIGITS_MAX, NUMBER
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of
+from dwd.features.sql.worker.postgres.translation.times import minutes_east
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, operands
+
+_MONTH_FIRST = re.compile(r"\s*(\d\d?)[-/. ](\d\d?)[-/. ](\d{4}|\d\d)\b")
+_ROUNDS_UP = re.compile(r":\d\d\.\d{6}[5-9]")
+_HALF_DAY = re.compile(r"(?<![\d:])(0?\d|1[0-2])(:\d\d[:.\d]{0,12}) ?([aApP])[mM]\b")
+_ZONE = re.compile(r"(:\d\d[:.\d]{0,12}) ([A-Za-z]{2,4}(?:[+-][\d:]++)?)$")
+_DIFFERS = re.compile(
+    rf"\\|^\s*+(?:[{{\[]|[+-]?\d*+[.eE][-+\deE]++\s*$|{_MONTH_FIRST.pattern})"
+    rf"|{_ROUNDS_UP.pattern}|{_HALF_DAY.pattern}|{_ZONE.pattern}"
+)
+"""Only for these strings can the two engines read different values, so only their types are looked up."""
+_BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
+_STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
+_CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
+
+
+def literal(context: Context, node: Node) -> Node | None:
+    """A number with an exponent is a `numeric`, and E'...' has escapes for Unicode."""
+    if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()):
+        if NUMBER.fullmatch(number) and len(f"{Decimal(number):f}") < DIGITS_MAX // 2:
+            return read(context, number, "DECIMAL(38,0)", node)
+    elif context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
+        try:
+            text = _STRING_ESCAPE.sub(_unescaped, written[2:-1])
+            return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))
+        except (ValueError, OverflowError):
+            raise _invalid("string", written) from None
+    return None
+
+
+def coerce_operands(context: Context, node: Node) -> None:
+    """Reads the untyped operands of a node as the types that it would give them."""
+    strings = [one for one in operands(node) if context.is_untyped(one) and _DIFFERS.search(str(context.value(one)))]
+    if strings and node["class"] == "COMPARISON" and all(context.kind(one) == "text" for one in operands(node)):
+        return
+    for one, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
+        if kind_of(target) in {"int", "decimal", "bytea", "array", "date", "timestamp", "timestamptz"}:
+            new = typed(context, dict(one), target)
+            one.clear()
+            one.update(new)
+
+
+def coerce_values(context: Context, table: Node) -> None:
+    """Does the same for each column of VALUES."""
+    for column in zip(*table["values"], strict=False):
+        if not all(map(context.is_untyped, column)):
+            coerce_operands(context, call("list_value", *column))
+
+
+def typed(context: Context, node: Node, target: str) -> Node:
+    """Gives an untyped string a type, and returns any other node as it is."""
+    return read(context, str(context.value(node)), target, node) if target and context.is_untyped(node) else node
+
+
+def read(context: Context, text: str, target: str, origin: Node) -> Node:
+    """Returns the value of a text as DuckDB's type `target`. A decimal gets the scale that it needs."""
+    kind = kind_of(target)
+    try:
+        if kind == "array" and text.lstrip().startswith("{"):
+            return array(context, elements_of(text, len(text)), target.rpartition("[")[0], origin)
+        if kind == "bytea":
+            return call("unhex", context.string(_bytes(text).hex(), origin))
+        if kind == "jsonb":
+            document = json.loads(text, parse_float=Decimal, parse_int=Decimal, parse_constant=int)
+            return as_kind(kind, cast(context.string(_jsonb(document), origin), "JSON"))
+        plain = _plain(text, kind)
+    except (ValueError, ArithmeticError):
+        raise _invalid(kind, text) from None
+    value = cast(context.string(plain, origin), _decimal_for([plain]) if kind == "decimal" else target)
+    return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
+
+
+def array(context: Context, texts: list[str | None], element: str, origin: Node) -> Node:
+    kind = kind_of(element)
+    if kind in {"bytea", "jsonb"}:
+        items = (constant(None) if one is None else read(context, one, element, origin) for one in texts)
+        return cast(call("list_value", *items), "BLOB[]" if kind == "bytea" else "JSON[]")
+    plain = [one and _plain(one, kind) for one in texts]
+    node = context.parameter(tuple(plain)) if "identifier" in origin else call("list_value", *map(constant, plain))
+    if kind == "text" and any(plain):
+        return node  # without a cast, system tables can push it down
+    return cast(node, f"{_decimal_for(plain) if kind == 'decimal' else element}[]")
+
+
+def _plain(text: str, kind: str) -> str:
+    """Returns a text from which DuckDB reads the value that PostgreSQL reads from this one."""
+    if kind == "int" and NUMBER.fullmatch(text) and not set(text).isdisjoint(".eE"):
+        raise _invalid("integer", text)
+    if kind == "decimal":
+        if not NUMBER.fullmatch(text):
+            raise _invalid("finite number", text)
+        return f"{Decimal(text):f}"
+    if kind == "bool":
+        return str(BOOLEANS.get(text.strip().lower(), text))
+    if kind == "interval":
+        return re.sub(r"\+\s*", "", re.sub(r"-\s+", "-", text))
+    return _moment(text) if kind in {"date", "time", "timestamp", "timestamptz"} else text
+
+
+def _moment(text: str) -> str:
+    if found := _MONTH_FIRST.match(text):
+        month, day, year = found.groups()
+        century = "" if len(year) == 4 else "20" if year < "70" else "19"
+        text = f"{century}{year}-{month}-{day}{text[found.end() :]}"
+    text = _HALF_DAY.sub(lambda one: f"{int(one[1]) % 12 + 12 * (one[3] in 'pP'):02}{one[2]}", text)
+    text = re.sub(r"^(\S++)(.*) BC$", r"\1 (BC)\2", text)
+    if (zone := _ZONE.search(text)) and (east := minutes_east(zone[2])) is not None:
+        hours, minutes = divmod(abs(east), 60)
+        seconds = "" if zone[1].count(":") > 1 else ":00"
+        text = f"{text[: zone.end(1)]}{seconds}{'-' if east < 0 else '+'}{hours:02}:{minutes:02}"
+    return re.sub(r"^(\d{4})(\d\d)(\d\d)$", r"\1-\2-\3", text)
+
+
+def _decimal_for(texts: list[str | None]) -> str:
+    parts = [(one or "0").lstrip("-").partition(".") for one in (*texts, "0")]
+    whole, scale = max(len(one[0]) for one in parts), max(len(one[2]) for one in parts)
+    if whole + scale > DIGITS_MAX:
+        raise Failure.OUT_OF_RANGE.error(f"a numeric has more than {DIGITS_MAX} digits", hint="cast it to float8")
+    return f"DECIMAL({whole + scale},{scale})"
+
+
+def _bytes(text: str) -> bytes:
+    if text.startswith("\\x"):
+        return bytes.fromhex(text.replace("\\x", ""))  # DuckDB repeats the prefix for each byte
+    return _BYTE_ESCAPE.sub(lambda found: b"\\" if found[1] == b"\\" else bytes([int(found[1], 8)]), text.encode())
+
+
+def _jsonb(value: object) -> str:
+    if isinstance(value, dict):
+        keys = sorted(value, key=lambda key: (len(key.encode()), key))
+        return "{" + ", ".join(f"{_jsonb(key)}: {_jsonb(value[key])}" for key in keys) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_jsonb, value)) + "]"
+    if isinstance(value, Decimal):
+        return _plain(str(value), "decimal")
+    return json.dumps(value, ensure_ascii=False).encode().decode()  # half a surrogate pair is an error
+
+
+def _unescaped(found: re.Match[str]) -> str:
+    escape = found[0][1:]
+    if escape[0] in "01234567":
+        return bytes([int(escape, 8)]).decode()
+    if escape[0] == "x" and escape[1:]:
+        return bytes([int(escape[1:], 16)]).decode()
+    return chr(int(escape[1:], 16)) if escape[0] in "uU" else _CONTROLS.get(escape, escape)
+
+
+def _invalid(kind: str, text: str) -> DwError:
+    hint = "check the value, or cast it to the type that you mean"
+    return Failure.CONVERSION.error(f"{text[:80]!r} is not a valid {kind}", hint=hint)

@@ -1,0 +1,188 @@
+"""Translates LIKE, SIMILAR TO and regular expressions, which DuckDB matches with RE2."""
+
+from __future__ import annotations
+
+import re
+from typing import LiteralString
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import nodes
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.syntax.expressions import call, constant, evaluating_once, fill
+from dwd.features.sql.worker.tables.constants import function_name
+
+_PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
+_IN_BRACKETS = re.compile(r"\\.|\[:\w+:\]", re.DOTALL)
+_MODES = re.compile(r"\A(?:\(\?\w+\))+")
+_WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?>\|\w++)++(?=\)|$)")
+_CLASSES = {r"\w": r"\pL\p{Nd}_", "[:alpha:]": r"\pL", "[:alnum:]": r"\pL\p{Nd}"}
+_CLASSES |= {"[:upper:]": r"\p{Lu}", "[:lower:]": r"\p{Ll}"}
+_ESCAPES = {r"\w": r"[\pL\p{Nd}_]", r"\W": r"[^\pL\p{Nd}_]", r"\y": r"\b", r"\Y": r"\B", r"\Z": r"\z"}
+_SIMILAR = {"%": ".*", "_": ".", ".": r"\.", "^": r"\^", "$": r"\$", '\\"': ""}
+_ONLY_ASCII: LiteralString = r"""CASE WHEN regexp_matches($2, '\\[bB]')
+    OR regexp_matches($2, '\\[wWyY]|\[:') AND regexp_matches($1, '[^\PL[:ascii:]]')
+    THEN error('the word boundaries or classes of this pattern work only for ASCII; list the letters in brackets')
+    ELSE $1 END"""
+_LONGEST: LiteralString = """CASE WHEN $2 > $3
+    THEN error('several alternatives of a pattern match at one place; write the longer ones first') ELSE $1 END"""
+_NO_ALTERNATIVES: LiteralString = r"""CASE WHEN contains(regexp_replace($1, '\\.', '', 'g'), '|')
+    THEN error('a computed pattern cannot extract by alternatives; pass it as a constant or a parameter') ELSE $1 END"""
+ALTERNATIVES_MAX = 32
+
+
+def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
+    """The escape character is a backslash. Without one the operator stays, because DuckDB optimizes it."""
+    name, text = function_name(context.node), context.text(pattern)
+    if not any(_may_give_backslash(context, one) for one in nodes(pattern)):
+        return None
+    test = call("ilike_escape" if "*" in name else "like_escape", subject, pattern, constant("\\"))
+    if name == "~~" and (start := re.match(r"(?s)(?>\\.|[^\\%_])++", text or "")):
+        prefix = context.string(re.sub(r"(?s)\\(.)", r"\1", start[0]), pattern)
+        return fill("prefix($1, $3) AND like_escape($1, $2, '\\')", subject, pattern, prefix)
+    return fill("NOT $1", test) if "!" in name else test
+
+
+def _may_give_backslash(context: Context, node: Node) -> bool:
+    if node.get("class") == "COLUMN_REF":
+        return node["column_names"][0].lower() not in {"current_date", "current_timestamp"}
+    return node.get("class") == "SUBQUERY" or function_name(node) == "chr" or "\\" in str(context.value(node))
+
+
+def _similar(context: Context, subject: Node, pattern: Node) -> Node | None:
+    if context.first_word(context.node) == "regexp_full_match":
+        return None
+    text = context.required_text(pattern, "pattern of SIMILAR TO")
+    regular = text and _PIECE.sub(lambda piece: _SIMILAR.get(piece[0], piece[0]), text)
+    return call("regexp_full_match", *_operands(context, subject, context.string(regular, pattern))[:2])
+
+
+def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
+    """Returns the subject, the pattern and the options for DuckDB's functions."""
+    letters = (context.required_text(flags, "string of flags") or "") if flags else ""
+    options = context.string(re.sub("[nmpw]", "", letters).replace("q", "l"), flags or {})
+    if re.search("[ql]", letters) or context.is_null(pattern):
+        return subject, pattern, options
+    by_line = bool(re.search("[nmp]", letters))
+    mode = ("" if by_line else "(?s)") + ("(?m)" if re.search("[nmw]", letters) else "")
+    if (text := context.text(pattern)) is None:
+        return fill(_ONLY_ASCII, subject, pattern), fill("$1 || $2", constant(mode), pattern), options
+    # PostgreSQL takes the longest alternative, and RE2 the first.
+    pieces = _PIECE.findall(_WORDS.sub(lambda one: "|".join(sorted(one[0].split("|"), key=len, reverse=True)), text))
+    if {r"\b", r"\B"} & set(pieces):
+        raise unsupported(r"\b or \B in a regular expression", r"PostgreSQL writes word boundaries as \y and \Y")
+    if any(one in {r"\y", r"\Y"} or (one.startswith("[^") and r"\W" in one) for one in pieces):
+        subject = fill(_ONLY_ASCII, subject, constant(r"\y"))
+    return subject, context.string(mode + "".join(_piece(one, by_line=by_line) for one in pieces), pattern), options
+
+
+def _extracting(context: Context, subject: Node, written: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
+    """Is `_operands` where the extent of a match counts. It fails if another order of alternatives matches more."""
+    subject, pattern, flags = _operands(context, subject, written, flags)
+    text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
+    count = _PIECE.findall(_WORDS.sub("", context.text(written) or "")).count("|")
+    if not text and "l" not in letters and not context.is_null(written):
+        return subject, fill(_NO_ALTERNATIVES, pattern), flags
+    if not count or "l" in letters:
+        return subject, pattern, flags
+    if count > ALTERNATIVES_MAX:
+        raise unsupported(f"extracting by more than {ALTERNATIVES_MAX} alternatives", "use several patterns")
+    body = _MODES.sub("", text)
+    orders = dict.fromkeys(text.removesuffix(body) + _rotated(body, by) for by in range(count + 1))
+    options = context.string(letters, flags)
+    first, *others = (
+        call("regexp_extract_all", subject, context.string(one, pattern), constant(0), options) for one in orders
+    )
+    # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
+    checked = fill(_LONGEST, subject, call("greatest", *others), first) if others else subject
+    return evaluating_once(checked, [subject]), pattern, flags
+
+
+def _rotated(pattern: str, by: int) -> str:
+    """Rotates the alternatives of every group."""
+
+    def joined(alternatives: list[str]) -> str:
+        at = by % len(alternatives)
+        return "|".join(alternatives[at:] + alternatives[:at])
+
+    groups = [[""]]
+    for piece in _PIECE.findall(pattern):
+        if piece == "|":
+            groups[-1].append("")
+        elif piece == ")" and len(groups) > 1:
+            inner = joined(groups.pop())
+            groups[-1][-1] += inner + piece
+        else:
+            groups[-1][-1] += piece
+            groups += [[""]] if piece.startswith("(") else []
+    return "".join(map(joined, groups))
+
+
+def _piece(piece: str, *, by_line: bool) -> str:
+    if not piece.startswith("["):
+        return _ESCAPES.get(piece, piece)
+    if r"\W" in _IN_BRACKETS.findall(piece) and not piece.startswith("[^"):  # RE2 cannot nest a negated class
+        rest = _IN_BRACKETS.sub(lambda one: r"\s" if one[0] == r"\W" else one[0], piece)
+        return "(?:" + _ESCAPES[r"\W"] + f"|{_piece(rest, by_line=by_line)})"
+    if by_line:
+        piece = re.sub(r"^\[\^([]-]?)", r"[^\1\\n", piece)
+    return _IN_BRACKETS.sub(lambda one: _CLASSES.get(one[0], one[0]), piece)
+
+
+def _groups(context: Context, pattern: Node) -> range:
+    """Returns the numbers of the groups that capture. Without any, the whole match is the only one."""
+    count = _PIECE.findall(context.required_text(pattern, "pattern with groups") or "").count("(")
+    return range(min(count, 1), count + 1)
+
+
+def _all_matches(context: Context, *given: Node) -> Node:
+    subject, pattern, flags = _extracting(context, *given)
+    options = context.string((context.text(flags) or "").replace("g", ""), flags)
+    groups = (call("regexp_extract_all", subject, pattern, constant(n), options) for n in _groups(context, given[1]))
+    template: LiteralString = '[["#group"["#at"] FOR "#group" IN $1] FOR "#at" IN generate_series(1, len($1[1]))]'
+    return fill(template, call("list_value", *groups))
+
+
+def _matches(context: Context, *given: Node) -> Node | None:
+    """The parser gives `~` this name too. As a condition, the function itself is DuckDB's."""
+    parent = context.place.parents[-1]["type"] if context.place.parents else context.place.clause
+    if parent != "function" and context.first_word(context.node) != "regexp_matches":
+        return call("regexp_matches", *_operands(context, *given))
+    if parent not in {"select_list", "function", "ARRAY_EXTRACT"}:
+        return None
+    is_global = any("g" in (context.text(flags) or "") for flags in given[2:])
+    return fill("unnest($1)" if is_global else "unnest($1[:1])", _all_matches(context, *given))
+
+
+def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, flags: Node | None = None) -> Node:
+    if text := context.text(replacement):
+        escapes = {"&": r"\0", **{one: f"\\{one}" for one in "123456789\\"}}
+        text = re.sub(r"(?s)\\(.?)", lambda one: escapes.get(one[1], "\\" + one[0]), text)
+        replacement = context.string(text, replacement)
+    subject, pattern, options = _extracting(context, subject, pattern, flags)
+    return call("regexp_replace", subject, pattern, replacement, options)
+
+
+def _substring(context: Context, subject: Node, pattern: Node) -> Node:
+    group = _groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
+    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_extracting(context, subject, pattern), constant(group))
+
+
+def _split(context: Context, *given: Node) -> Node:
+    parts = call("regexp_split_to_array", *_extracting(context, *given))
+    return call("unnest", parts) if function_name(context.node).endswith("table") else parts
+
+
+RULES: Rules = {
+    "~~ !~~ ~~* !~~*(_, _)": _like,
+    "regexp_full_match(_, _)": _similar,
+    "regexp_matches(_, _, text?)": _matches,
+    "regexp_match(_, _, text?)": lambda context, *given: fill("$1[1]", _all_matches(context, *given)),
+    "regexp_like(_, _, text?)": lambda context, *given: call("regexp_matches", *_operands(context, *given)),
+    "regexp_count(_, _)": lambda context, *given: fill(
+        "len(regexp_extract_all($1, $2))", *_extracting(context, *given)
+    ),
+    "regexp_replace(_, _, _, text?)": _replace,
+    "regexp_substr(_, _)": _substring,
+    "substring(_, text)": _substring,
+    "regexp_split_to_array regexp_split_to_table(_, _, text?)": _split,
+}

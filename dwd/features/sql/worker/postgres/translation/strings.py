@@ -1,0 +1,153 @@
+"""Translates the functions on strings and byte strings."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import LiteralString
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.postgres.core.types import type_of
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template, unsupported
+from dwd.features.sql.worker.postgres.translation.literals import typed
+from dwd.features.sql.worker.postgres.translation.text_forms import as_text, joined, output
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of
+from dwd.features.sql.worker.tables.constants import function_name
+
+_SPECIFIER = re.compile(r"%%|%(?:([1-9]\d{0,3})\$)?(-?)(\d{0,4})([sIL])|%|[^%]+")
+_QUOTED: LiteralString = r"""if(contains($1, '\'), 'E''', '''') || regexp_replace($1, '[''\\]', '\0\0', 'g') || ''''"""
+_CONVERSIONS: Mapping[str, LiteralString] = {
+    "s": "coalesce($1, '')",
+    "L": f"coalesce({_QUOTED}, 'NULL')",
+    "I": "coalesce(quote_ident($1), error('NULL is not an identifier'))",
+}
+_CODECS: Mapping[tuple[str, str], LiteralString] = {
+    ("encode", "hex"): "lower(hex($1))",
+    ("encode", "base64"): r"regexp_replace(base64($1), '.{75}[^=]', '\0' || chr(10), 'g')",
+    ("decode", "hex"): "CASE WHEN len($1) % 2 = 1 THEN error('hex needs an even number of digits') ELSE unhex($1) END",
+    ("decode", "base64"): r"from_base64(regexp_replace($1, '\s', '', 'g'))",
+    ("convert_to", "utf8"): "encode($1)",
+    ("convert_from", "utf8"): "decode($1)",
+}
+
+
+def _concatenation(context: Context, *given: Node) -> Node:
+    if "bytea" in map(context.kind, given):
+        return fill("$1 || $2", *(typed(context, one, "BLOB") for one in given)) | {"bound_type": "BLOB"}
+    if "text" not in map(context.kind, given):
+        return context.node
+    texts = (one if context.kind(one) in {"", "date"} else as_text(context, one) for one in given)
+    return call("||", *texts, like=context.node) | {"bound_type": "VARCHAR"}
+
+
+def _concat(context: Context, *given: Node) -> Node:
+    texts = (one if context.kind(one) in {"", "date"} else output(context, one) for one in given)
+    return call(function_name(context.node), *texts, like=context.node)
+
+
+def _substring(context: Context, text: Node, *bounds: Node) -> Node | None:
+    """DuckDB counts a negative start from the end, and a negative length backwards."""
+    if all((literal_of(one, "INTEGER") or "").isdigit() for one in bounds):
+        return None
+    if bounds[1:] and function_name(context.node) == "substring" and all(map(context.is_untyped, bounds)):
+        raise unsupported("substring() with a pattern and an escape", "cast positions to int, or call substr()")
+    sql: LiteralString = """CASE WHEN $3 < 0 THEN error('the length of a substring is negative')
+        WHEN $2 < 1 AND $3 >= 0 THEN left($1, greatest($2 + $3 - 1, 0)) ELSE substring($1, $2, $3) END"""
+    numbers = (fill("$1::BIGINT", one) if "identifier" in one else one for one in bounds)
+    return fill(sql if bounds[1:] else "substring($1, if($2 < 1, 1, $2))", text, *numbers)
+
+
+def _split_part(context: Context, text: Node, separator: Node, number: Node) -> Node | None:
+    if context.text(separator) and int(literal_of(number, "INTEGER") or 0):
+        return None
+    sql: LiteralString = """CASE WHEN $3 = 0 THEN error('the position of a field must not be zero')
+        WHEN $2 = '' THEN repeat($1, ($3 IN (1, -1))::INT) ELSE split_part($1, $2, $3) END"""
+    return fill(sql, text, separator, number)
+
+
+def _format(context: Context, form: Node, *given: Node) -> Node | None:
+    """A format with braces and without %s, %I or %L is DuckDB's."""
+    if (text := context.text(form)) is None:
+        check: LiteralString = "if(regexp_matches($1, '%[-$0-9]*[sIL]'), error('a format cannot be computed'), $1)"
+        return call("format", cast(fill(check, form), "VARCHAR"), *given)
+    if "{" in text and not any(one[4] for one in _SPECIFIER.finditer(text)):
+        return None
+    parts, number = [constant("")], 0
+    for found in _SPECIFIER.finditer(text):
+        position, minus, width, conversion = found.groups()
+        number = int(position or number + bool(conversion))
+        if found[0] == "%" or number > len(given):
+            hint = "give one argument for each %s, %I and %L, and write %% for a percent sign"
+            raise Failure.INVALID_DATA.error("the format does not fit its arguments", hint=hint)
+        if not conversion:
+            parts.append(context.string(found[0].replace("%%", "%"), form))
+            continue
+        part = fill(_CONVERSIONS[conversion], output(context, given[number - 1]))
+        padded: LiteralString = "$1 || repeat(' ', $2 - len($1))" if minus else "repeat(' ', $2 - len($1)) || $1"
+        parts.append(fill(padded, part, constant(int(width))) if width else part)
+    return call("concat", *parts)
+
+
+def _recoded(context: Context, value: Node, codec: Node) -> Node | None:
+    name, text = function_name(context.node), context.required_text(codec, "name of an encoding")
+    if text is None:
+        return cast(constant(None), "BLOB" if name in {"decode", "convert_to"} else "VARCHAR")
+    if (key := (name, text.lower().replace("-", ""))) in _CODECS:
+        return fill(_CODECS[key], typed(context, value, "BLOB") if name in {"encode", "convert_from"} else value)
+    if name == "decode" and context.kind(value) == "bytea":
+        return None
+    raise unsupported(f"the encoding {text[:40]!r}", "use hex or base64 for bytes, and UTF8 for text")
+
+
+def _sha256(context: Context, value: Node) -> Node | None:
+    value = typed(context, value, "BLOB")
+    return fill("unhex(sha256($1))", value) if context.kind(value) == "bytea" or context.is_null(value) else None
+
+
+def _to_hex(context: Context, number: Node) -> Node:
+    return fill("right(lower(hex($1)), $2)", number, constant(8 if context.type_of(number) == "INTEGER" else 32))
+
+
+def _type_name(context: Context, value: Node) -> Node:
+    name = "unknown" if context.is_untyped(value) else type_of(context.type_of(value)).spelled
+    name = {"numeric": "numeric", "decimal": "numeric", "jsonb": "jsonb"}.get(context.kind(value), name)
+    return fill("if($1 IS NULL, $2, $2)", value, constant(name))  # the operand may be the query's only aggregate
+
+
+def _rejoined(pieces: LiteralString) -> Callable[[Context, Node], Node]:
+    return lambda _, text: joined(fill(pieces, text), constant(""))
+
+
+RULES: Rules = {
+    "||(_, _)": _concatenation,
+    "concat concat_ws(_, ...)": _concat,
+    "substring substr(_, _, _?)": _substring,
+    "split_part(_, _, _)": _split_part,
+    "format(_, ...)": _format,
+    "length(bytea)": template("octet_length($1)"),
+    "octet_length(text)": template("strlen($1)"),
+    "trim btrim(_)": template("trim($1, ' ')"),
+    "btrim(_, _)": template("trim($1, $2)"),
+    "ltrim(_)": template("ltrim($1, ' ')"),
+    "rtrim(_)": template("rtrim($1, ' ')"),
+    "lpad(_, _)": template("lpad($1, $2, ' ')"),
+    "rpad(_, _)": template("rpad($1, $2, ' ')"),
+    "reverse(text)": _rejoined("list_reverse(regexp_extract_all($1, '(?s).'))"),
+    "upper(_)": template("replace(upper($1), 'ẞ', 'ß')"),
+    "initcap(_)": _rejoined(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
+        lambda "#word": upper("#word"[1]) || lower("#word"[2:]))"""),
+    "chr(_)": template("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
+    "to_hex(int)": _to_hex,
+    "quote_literal(_)": lambda context, value: fill(_QUOTED, as_text(context, value)),
+    "quote_nullable(_)": lambda context, value: fill(_CONVERSIONS["L"], as_text(context, value)),
+    "encode decode convert_to convert_from(_, _)": _recoded,
+    "sha256(_)": _sha256,
+    "pg_typeof(_)": _type_name,
+    "pg_size_pretty(_)": template("""CASE WHEN abs($1) < 10240 THEN $1 || ' bytes'
+        WHEN abs($1) < 10239.5 * 2 ^ 10 THEN round($1 / 2 ^ 10)::BIGINT || ' kB'
+        WHEN abs($1) < 10239.5 * 2 ^ 20 THEN round($1 / 2 ^ 20)::BIGINT || ' MB'
+        WHEN abs($1) < 10239.5 * 2 ^ 30 THEN round($1 / 2 ^ 30)::BIGINT || ' GB'
+        WHEN abs($1) < 10239.5 * 2 ^ 40 THEN round($1 / 2 ^ 40)::BIGINT || ' TB'
+        ELSE round($1 / 2 ^ 50)::BIGINT || ' PB' END"""),
+}

@@ -1,0 +1,132 @@
+"""Writes values as PostgreSQL's output functions do, for casts to text and for functions that take any type."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import LiteralString
+
+from duckdb.sqltypes import DuckDBPyType
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
+from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
+from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+FREE_SCALE = 19
+"""The scale of a `numeric` whose values each have their own. Its trailing zeros are not written."""
+_ERA = ((r" \(BC\)(.*)", r"\1 BC"),)
+_CORRECTIONS: Mapping[str, tuple[tuple[str, str], ...]] = {
+    "date": _ERA,
+    "timestamp": _ERA,
+    "timestamptz": _ERA,
+    "interval": (("month", "mon"), (r"(-1 (?:year|mon|day))\b", r"\1s"), (r"(-\d+ [a-z]+ )(\d)", r"\1+\2")),
+}
+_FLOAT: LiteralString = r"""CASE WHEN isnan($1) THEN 'NaN' WHEN isinf($1) THEN replace($1::VARCHAR, 'inf', 'Infinity')
+    WHEN abs($1) >= $2 AND abs($1) < 1e16 THEN regexp_replace(regexp_replace(replace($1::VARCHAR, '.', ''),
+        '^(-?\d)', '\1.'), '\.?0*$', '') || printf('e+%02d', strpos(abs($1)::VARCHAR, '.') - 2)
+    ELSE regexp_replace($1::VARCHAR, '\.0$', '') END"""
+_ELEMENT: LiteralString = r"""CASE WHEN regexp_matches($1, '(?i)^$|^null$|[\s{},"\\]')
+    THEN '"' || regexp_replace($1, '["\\]', '\\\0', 'g') || '"' ELSE coalesce($1, 'NULL') END"""
+_FIELD: LiteralString = r"""CASE WHEN regexp_matches($1, '^$|[\s(),"\\]')
+    THEN '"' || regexp_replace($1, '["\\]', '\0\0', 'g') || '"' ELSE coalesce($1, '') END"""
+SPACED_JSON: LiteralString = r"""
+    regexp_replace($1::VARCHAR || ',', '(?:"(?:[^"\\]|\\.)*"|[^",:])*[,:]', '\0 ', 'g')[:-3]"""
+"""Puts a space after each comma and colon of compact JSON, as `jsonb` does."""
+
+
+def corrections(name: str) -> tuple[tuple[str, str], ...]:
+    """Returns the patterns and replacements that turn DuckDB's text of one of its types into PostgreSQL's."""
+    width, scale = digits_of(name)
+    if width and width == scale:
+        return ((r"^(-?)\.", r"\10."),)
+    return ((r"\.?0+$", ""),) if scale == FREE_SCALE else _CORRECTIONS.get(kind_of(name), ())
+
+
+def as_text(context: Context, node: Node) -> Node:
+    """Returns the cast to text. Unlike `output`, it spells booleans out."""
+    return cast(node, "VARCHAR") if context.type_of(node) == "BOOLEAN" else output(context, node)
+
+
+def output(context: Context, node: Node) -> Node:
+    """Returns the text of a value, and refuses a `numeric` of which PostgreSQL would write other digits."""
+    kind = context.kind(node)
+    if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
+        texts = {id(one): output(context, one) for one in branches(node)}
+        return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
+    if kind == "numeric" and not _is_rounded(context, node):
+        if function_name(origin := context.scopes.definition(node)) != "date_part":
+            raise unsupported("the text of a numeric quotient, average or power", "round it first, as in round(x, 2)")
+        return call("printf", constant("%.0f" if context.kind(arguments(origin)[1]) == "date" else "%.6f"), node)
+    if is_whole_row(context, node):
+        row = call("row", *fields_of(context, node).values()) | {"bound_type": "TUPLE", "postgres_kind": "tuple"}
+        return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", node, by_type(context, row))
+    return by_type(context, node)
+
+
+def is_whole_row(context: Context, node: Node) -> bool:
+    """Returns whether the node is the name of a table."""
+    scope, path = context.scopes.of(node), [fold(one) for one in node.get("column_names", ())]
+    if not any([fold(alias_of(one))] == path and "function" not in one for one in tables_of(scope.source)):
+        return False
+    return context.kind(node) == "struct" and path[0] not in map(fold, context.columns(scope, scope.source or {}))
+
+
+def fields_of(context: Context, row: Node) -> dict[str, Node]:
+    is_named, fields = context.kind(row) == "struct", DuckDBPyType(context.type_of(row)).children
+    return {
+        name if is_named else f"f{at}": call("struct_extract_at", row, constant(at)) | {"bound_type": str(kind)}
+        for at, (name, kind) in enumerate(fields, 1)
+    }
+
+
+def _is_rounded(context: Context, node: Node) -> bool:
+    origin = context.scopes.definition(node)
+    name = function_name(origin)
+    if given := arguments(origin) if name in {"+", "-", "*", "%", "abs", "min", "max", "sum"} else branches(origin):
+        return all(context.kind(one) != "numeric" or _is_rounded(context, one) for one in given)
+    return name in {"round", "trunc", "floor", "ceil", "ceiling"}
+
+
+def by_type(context: Context, node: Node) -> Node:
+    """Returns the text of a value as far as its type in DuckDB tells it."""
+    name = context.type_of(node)
+    match kind_of(name):
+        case "text":
+            return node
+        case "bool":
+            text = fill("left($1::VARCHAR, 1)", node)
+        case "bytea":
+            text = fill(r"'\x' || lower(hex($1))", node)
+        case "float" | "real":
+            text = fill(_FLOAT, node, constant(10**15 if name == "DOUBLE" else 10**6))
+        case "array":
+            item = output(context, element_of(name))
+            item = item if name.endswith("][]") else fill(_ELEMENT, item)
+            text = fill("'{' || $1 || '}'", joined(for_each(node, item), constant(",")))
+        case "json" if context.kind(node) == "jsonb" and not context.is_untyped(node.get("child", {})):
+            text = fill(SPACED_JSON, restored(call("json", protected(node))))
+        case _ if function_name(node) == "row":
+            fields = (fill(_FIELD, output(context, one)) for one in arguments(node))
+            text = fill("'(' || $1 || ')'", call("concat_ws", constant(","), *fields))
+        case _:
+            text = cast(node, "VARCHAR")
+            for pattern, replacement in corrections(name):
+                text = call("regexp_replace", text, constant(pattern), constant(replacement), constant("g"))
+    return text | {"bound_type": "VARCHAR"}
+
+
+def element_of(array_type: str) -> Node:
+    """Returns the variable that `for_each` sets to each element."""
+    return fill('"#element"') | {"bound_type": array_type.rpartition("[")[0]}
+
+
+def for_each(array: Node, result: Node) -> Node:
+    return fill('list_transform($1, lambda "#element": $2)', array, result)
+
+
+def joined(texts: Node, separator: Node) -> Node:
+    """DuckDB's array_to_string is a macro that repeats its argument, so it gets a variable."""
+    return fill('list_transform([$1], lambda "#texts": array_to_string("#texts", $2))[1]', texts, separator)

@@ -1,0 +1,175 @@
+"""Applies the rules to the tree of a checked query, prints the result, and has the guard check its names again.
+
+Invariant: the value of a parameter, and all that is derived from it, stays a parameter.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from itertools import zip_longest
+
+import duckdb
+
+from dwd.base.errors import DwError
+from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.worker.postgres.translation import (
+    aggregates,
+    arithmetic,
+    arrays,
+    documents,
+    json_building,
+    patterns,
+    strings,
+    times,
+)
+from dwd.features.sql.worker.postgres.translation.casts import translate_cast
+from dwd.features.sql.worker.postgres.translation.columns import (
+    ColumnNames,
+    format_result,
+    set_operation,
+    table_function,
+)
+from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules
+from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
+from dwd.features.sql.worker.postgres.translation.stars import expand_stars
+from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
+from dwd.features.sql.worker.tables.constants import arguments, function_name
+
+Position = Callable[[int], int]
+_RULES: Rules = {
+    **aggregates.RULES,
+    **arithmetic.RULES,
+    **arrays.RULES,
+    **documents.RULES,
+    **json_building.RULES,
+    **patterns.RULES,
+    **strings.RULES,
+    **times.RULES,
+}
+_SIGNATURES = defaultdict(list)
+for _signature in _RULES:
+    for _name in _signature.partition("(")[0].split():
+        _SIGNATURES[_name].append(_signature)
+
+
+def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
+    """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
+    context = Context(connection, checked)
+    ColumnNames(context, checked.text).assign()
+    for node, place in context.scopes.order:
+        context.place = place
+        try:
+            _translate(context, node)
+        except DwError as error:
+            if "query_location" in node:
+                error.fields["position"] = position(node["query_location"])
+            raise
+    format_result(context)
+    text = printed(connection, context.tree)
+    tree, names = context.confirmed(text)
+    values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
+
+    def original(offset: int) -> int:
+        found = _counterpart(offset, tree, context.tree)
+        return 0 if found is None else position(found)
+
+    return replace(checked, text=text, tree=tree, values=values, edits=()), original
+
+
+def _translate(context: Context, node: Node) -> None:
+    """Changes the node in place, because scopes refer to it."""
+    new = None
+    if rule := _BY_NODE.get(node.get("class", "")) or _BY_NODE.get(str(node.get("type"))):
+        context.node = unannotated(node)
+        alias = context.node.pop("alias", "")
+        if new := rule(context, context.node):
+            if "class" in new:
+                new = evaluating_once(new, _values(context.node)) | {"origin": node.get("query_location")}
+            new = new | ({"alias": alias} if alias else {})
+            node.clear()
+            node.update(new)
+    if node.get("class", "CAST") != "CAST" and (not new or node.get("is_operator")):
+        coerce_operands(context, node)
+
+
+def _values(node: Node) -> list[Node]:
+    """Returns the operands, and the fields of those that are rows."""
+    given = list(operands(node))
+    return given + [field for one in given if function_name(one) == "row" for field in _values(one)]
+
+
+def _call(context: Context, node: Node) -> Node | None:
+    given = arguments(node)
+    if any("name" in one for one in node.get("arguments", ())) or any(
+        one["type"] == "OPERATOR_UNPACK" for one in given
+    ):
+        return None
+    for signature in _SIGNATURES.get(".".join(node["qualified_name"]["path"]).lower(), ()):
+        if _matches(context, signature, given):
+            return _RULES[signature](context, *given)
+    return None
+
+
+def _try(_: Context, node: Node) -> Node:
+    """DuckDB allows no call of error() inside TRY."""
+    return mapped(node, lambda one: constant(None) if one.get("function_name") == "error" else None)
+
+
+def _matches(context: Context, signature: str, given: list[Node]) -> bool:
+    kinds = signature.partition("(")[2][:-1].replace(",", "").split()
+    if kinds[-1:] == ["..."]:
+        kinds, given = kinds[:-1], given[: len(kinds) - 1]
+    if not sum("?" not in one for one in kinds) <= len(given) <= len(kinds):
+        return False
+    pairs = ((kind.rstrip("?").split("|"), one) for kind, one in zip(kinds, given, strict=False))
+    return all(allowed == ["_"] or (context.kind(one) or _open(context, one)) in allowed for allowed, one in pairs)
+
+
+def _open(context: Context, node: Node) -> str:
+    """A parameter without a value will be text when the statement runs."""
+    return "text" if context.is_null(node) else ""
+
+
+def _counterpart(offset: int, tree: Node, source: Node) -> int | None:
+    """Turns the offset of a node in the printed text into that of the node from which it was printed."""
+
+    def label(node: Node) -> object:
+        return node.get("type"), node.get("column_names"), node.get("function_name")
+
+    found = [node for node in nodes(tree) if node.get("query_location") == offset]
+    if not found:
+        return None
+    wanted = label(found[-1])
+    twins = (node for node in nodes(tree) if label(node) == wanted)
+    offsets = (at for node, at in _located(source, None) if label(node) == wanted)
+    return next(at for one, at in zip_longest(twins, offsets) if one is found[-1])
+
+
+def _located(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
+    """Yields each node with its offset. One that a rule has made has that of the expression that it replaces."""
+    offset = node.get("query_location") or node.get("origin") or around
+    yield node, offset
+    for _, child in children(node):
+        yield from _located(child, offset)
+
+
+_BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
+    "CONSTANT": literal,
+    "CAST": translate_cast,
+    "OPERATOR_TRY": _try,
+    "SUBQUERY": arrays.quantified,
+    "ARRAY_CONSTRUCTOR": arrays.constructor,
+    "SELECT_NODE": expand_stars,
+    "EXPRESSION_LIST": coerce_values,
+    "TABLE_FUNCTION": table_function,
+    "SET_OPERATION_NODE": set_operation,
+    **dict.fromkeys(("FUNCTION", "WINDOW"), _call),
+    **dict.fromkeys(("ARRAY_EXTRACT", "ARRAY_SLICE"), arrays.subscript),
+    **dict.fromkeys(("COMPARISON", "BETWEEN", "COMPARE_IN", "COMPARE_NOT_IN"), comparison),
+    **dict.fromkeys(("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"), null_test),
+}
+"""The rules by the class or the type of a node."""

@@ -1,0 +1,68 @@
+"""Does once, in the template, what libraries do at their first use. A worker could not: it can import nothing.
+
+Hazard: nothing here may leave a thread or an open database behind, because the template forks.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import gc
+import importlib
+import socket
+from decimal import Decimal
+
+from dwd.base.json_form import to_json
+from dwd.features.sql.core.catalogue import Catalogue
+from dwd.features.sql.core.frames import Failed, Found, Ready
+from dwd.features.sql.core.statements import Encoding, Limits, Statement
+from dwd.features.sql.worker import database
+from dwd.features.sql.worker.daemon import Daemon
+from dwd.features.sql.worker.executor import answer
+from dwd.features.sql.worker.files.system import FoundFiles
+from dwd.features.sql.worker.pipeline import compiled
+from dwd.features.sql.worker.query import Query
+from dwd.features.sql.worker.spills import Spills
+
+_IMPORTED_LATE = (
+    "encodings.latin_1",
+    "encodings.utf_16",
+    "encodings.unicode_escape",
+    "pyarrow.dataset",
+    "uuid",
+    "zoneinfo",
+)
+_VALUES = (Decimal(1), dt.datetime(2000, 1, 1, tzinfo=dt.UTC), dt.time(), dt.timedelta(), b"", 1.0, "", None, (1,))
+
+
+def preload() -> None:
+    for module in _IMPORTED_LATE:
+        importlib.import_module(module)
+    to_json(Ready(process=0, protections=frozenset()))
+    to_json(Found(files=()))
+    to_json(Failed(kind="", code="", message="", hint="", fields={}))
+    _rehearse()
+    gc.collect()
+    gc.freeze()  # a collection in a worker would copy every page that holds an object
+
+
+def _rehearse() -> None:
+    """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
+    line, unread = socket.socketpair()
+    daemon = Daemon(line, ())
+    files = FoundFiles(daemon.read, daemon.fail)
+    with line, unread, database.connect(files, Spills(daemon.fail)) as connection:
+        for encoding in Encoding:
+            statement = Statement(
+                text="SELECT ?, ?, ?, ?, ?, ?, ?, ?, ?",
+                parameters={str(number): value for number, value in enumerate(_VALUES, 1)},
+                encoding=encoding,
+            )
+            query = Query(
+                connection=connection,
+                files=files,
+                daemon=daemon,
+                statement=statement,
+                catalogue=Catalogue(),
+                limits=Limits(),
+            )
+            answer(query, compiled(query))

@@ -1,0 +1,136 @@
+"""What a worker gives up before it sees a query, in case a query ever breaks out of DuckDB (ADR 0125).
+
+Each step takes hold or not, by the kernel and by the daemon's privileges. The worker tells the daemon which did.
+
+Source: namespaces(7), user_namespaces(7), capabilities(7), prctl(2), getrlimit(2), sched(7).
+Hazard: most steps bind only the calling thread and those that it starts later. So they come before any thread does.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import math
+import os
+import resource
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from pathlib import Path
+
+from dwd.base.units import GIB
+from dwd.features.sql.core.frames import Protection
+from dwd.features.sql.core.statements import Limits
+from dwd.features.sql.worker import landlock, seccomp
+from dwd.runtime.libc import call
+from dwd.runtime.processes import die_with_parent
+
+NICE = 10
+OPEN_FILES_MAX = 256
+THREADS_MAX = 1024
+UNTOUCHED_BYTES = 2 * GIB
+"""Room for what a process maps and never fills: stacks of threads, and the reserves of allocators."""
+FIRST_USER = 0x7000_0000
+"""A worker's user is this plus its pid. Distributions and container runtimes leave that range alone."""
+NOBODY = 65534
+
+_NEW_USERS, _NEW_NETWORK = 0x1000_0000, 0x4000_0000
+_SET_NO_NEW_PRIVILEGES = 38
+_CAPABILITIES_VERSION = 0x2008_0522
+
+
+def leave_network() -> bool:
+    """Moves this process into a network without interfaces. Returns whether the kernel allowed it."""
+    if _holds(lambda: call("unshare", _NEW_NETWORK)):
+        return True
+    # Some kernels grant a user namespace and then refuse its map. There is no way back from that, so a child tries.
+    if (child := os.fork()) == 0:
+        os._exit(0 if _holds(_leave_network_unprivileged) else 1)
+    return os.waitpid(child, 0)[1] == 0 and _holds(_leave_network_unprivileged)
+
+
+def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
+    """Confines this process to `directory`, which becomes its working directory, and to `descriptors`."""
+    template = os.getppid()
+    os.setpgid(0, 0)
+    os.chdir(directory)
+    os.umask(0o077)
+    _close_all_but(descriptors)
+    _lower(resource.RLIMIT_CORE, 0)
+    _lower(resource.RLIMIT_NOFILE, OPEN_FILES_MAX)
+    steps: dict[Protection, Callable[[], object]] = {
+        **({Protection.LOW_PRIORITY: _yield_to_others} if low_priority else {}),
+        Protection.FIRST_TO_KILL: lambda: Path("/proc/self/oom_score_adj").write_bytes(b"1000"),
+        Protection.EMPTY_ROOT: lambda: os.chroot("."),
+        Protection.OWN_USER: _become_own_user,
+        Protection.NO_NEW_PRIVILEGES: _drop_privileges,
+        Protection.LANDLOCK: landlock.confine_to_working_directory,
+        Protection.NO_FORKS: seccomp.forbid_forks,
+    }
+    protections = {protection for protection, step in steps.items() if _holds(step)}
+    die_with_parent()  # only now, because a change of user undoes it
+    if os.getppid() != template:
+        os._exit(1)
+    return protections
+
+
+def limit(limits: Limits) -> None:
+    """Has the kernel stop what the daemon is too late for. The daemon's own limits are the exact ones."""
+    _lower(resource.RLIMIT_DATA, 2 * limits.memory_bytes + UNTOUCHED_BYTES)
+    _lower(resource.RLIMIT_FSIZE, 2 * limits.temporary_bytes)
+    _lower(resource.RLIMIT_CPU, math.ceil(limits.seconds + 1) * (os.cpu_count() or limits.threads))
+
+
+def _holds(step: Callable[[], object]) -> bool:
+    try:
+        step()
+    except OSError:
+        return False
+    return True
+
+
+def _leave_network_unprivileged() -> None:
+    user, group = os.geteuid(), os.getegid()
+    call("unshare", _NEW_USERS | _NEW_NETWORK)
+    for name, content in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
+        Path("/proc/self", name).write_bytes(content.encode())
+
+
+def _close_all_but(descriptors: Collection[int]) -> None:
+    """The standard streams lead nowhere, so that nothing of a query gets into the daemon's log."""
+    nowhere = os.open(os.devnull, os.O_RDWR)
+    for stream in range(3):
+        os.dup2(nowhere, stream)
+    first = 3
+    for kept in (*sorted(descriptors), os.sysconf("SC_OPEN_MAX")):
+        os.closerange(first, kept)
+        first = kept + 1
+
+
+def _lower(kind: int, most: int) -> None:
+    _, hard = resource.getrlimit(kind)
+    most = most if hard == resource.RLIM_INFINITY else min(most, hard)
+    resource.setrlimit(kind, (most, most))
+
+
+def _yield_to_others() -> None:
+    """Unless it is set apart, the priority at the disks follows this one."""
+    os.nice(NICE)  # first, because the next call may be missing or refused
+    os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
+def _become_own_user() -> None:
+    """Only root can. A container may know too few users for one each."""
+    os.setgroups([])
+    user = NOBODY
+    with suppress(OSError):
+        os.chown(".", FIRST_USER + os.getpid(), -1)
+        user = FIRST_USER + os.getpid()
+    os.chown(".", user, user)
+    _lower(resource.RLIMIT_NPROC, THREADS_MAX)  # it counts for a whole user, so only here is it safe to set
+    os.setresgid(user, user, user)
+    os.setresuid(user, user, user)
+
+
+def _drop_privileges() -> None:
+    call("prctl", _SET_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
+    with suppress(OSError):  # a service manager that forbids the call has left no capabilities either
+        call("capset", (ctypes.c_uint32 * 2)(_CAPABILITIES_VERSION, 0), (ctypes.c_uint32 * 6)())

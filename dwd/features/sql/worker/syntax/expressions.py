@@ -1,0 +1,179 @@
+"""Builds nodes of DuckDB's syntax tree, and prints a tree as SQL."""
+
+from __future__ import annotations
+
+import json
+import re
+import secrets
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from typing import Any, LiteralString
+
+import duckdb
+from duckdb.sqltypes import DuckDBPyType
+
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import children, nodes, parse
+from dwd.features.sql.worker.tables.constants import PLAIN_SELECT, function_name
+
+REPEATED_NODES_MAX = 40
+"""A template repeats no larger operand, so that nested templates do not grow exponentially."""
+PRINTED_DEPTH_MAX = 100
+_VOLATILE = frozenset({"random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid"})
+_DECIMAL = re.compile(r"DECIMAL\((\d+),(\d+)\)")
+_SHORT_NAMES = {"TIMESTAMP WITH TIME ZONE": "TIMESTAMPTZ", "TIME WITH TIME ZONE": "TIMETZ"}
+
+
+def constant(value: str | int | None) -> Node:
+    kind = "NULL_LITERAL" if value is None else "STRING" if isinstance(value, str) else "INTEGER"
+    literal = {"kind": kind, "text": "" if value is None else str(value)}
+    return {"class": "CONSTANT", "type": "VALUE_CONSTANT", "literal": literal}
+
+
+def literal_of(node: Node, kind: str) -> str | None:
+    """Returns the text of a literal of one kind, such as "STRING", "INTEGER" or "NUMERIC"."""
+    literal = node.get("literal", {})
+    return str(literal.get("text", "")) if literal.get("kind") == kind else None
+
+
+def call(name: str, *given: Node, like: Node | None = None) -> Node:
+    """Returns a call. It has the DISTINCT, ORDER BY, FILTER and OVER of the call `like`."""
+    plain: Node = {"class": "FUNCTION", "type": "FUNCTION", "order_bys": {"type": "ORDER_MODIFIER"}}
+    return (unannotated(like) if like else plain) | {
+        "function_name": name,
+        "qualified_name": {"path": [name]},
+        "arguments": [{"expression": one} for one in given],
+    }
+
+
+def unannotated(node: Node) -> Node:
+    """Returns a shallow copy without the type that was found for the node."""
+    return {field: value for field, value in node.items() if field != "bound_type"}
+
+
+def cast(child: Node, kind: str) -> Node:
+    return {"class": "CAST", "type": "OPERATOR_CAST", "child": child, "type_expr": _type(kind), "bound_type": kind}
+
+
+def column(*path: str) -> Node:
+    return {"class": "COLUMN_REF", "type": "COLUMN_REF", "column_names": list(path)}
+
+
+def select(*items: Node, **clauses: object) -> Node:
+    return {**PLAIN_SELECT, "select_list": list(items), **clauses}
+
+
+def digits_of(kind: str) -> tuple[int, int]:
+    """Returns the precision and scale of a DECIMAL, and zeros for any other type."""
+    found = _DECIMAL.fullmatch(kind)
+    return (int(found[1]), int(found[2])) if found else (0, 0)
+
+
+def operands(node: Node) -> Iterator[Node]:
+    """Yields the nearest expressions below a node, apart from types and subqueries."""
+    for field, child in children(node):
+        if field not in {"type_expr", "subquery"}:
+            yield from (child,) if "class" in child else operands(child)
+
+
+def mapped(node: Node, change: Callable[[Node], Node | None]) -> Node:
+    """Returns a copy in which `change` has replaced nodes. Where it returns None, the copy descends."""
+
+    def copy(value: Any) -> Any:
+        if isinstance(value, dict):
+            return change(value) or dict(zip(value, map(copy, value.values()), strict=True))
+        return list(map(copy, value)) if isinstance(value, list) else value
+
+    copied: Node = copy(node)
+    return copied
+
+
+def fill(template: LiteralString, *given: Node) -> Node:
+    """Returns the expression of a template, with the given nodes in the places of $1, $2 and so on."""
+    places = {str(number): node for number, node in enumerate(given, 1)}
+    filled = mapped(_parsed(template), lambda node: places.get(node.get("identifier", "")))
+    if all(template.count(f"${number}") < 2 or _may_repeat(node) for number, node in places.items()):
+        return filled
+    return _with_variables(filled, given)
+
+
+def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
+    """Returns an equal expression that repeats none of the given operands that are large or volatile."""
+    known = {id(one): one for one in given}
+
+    def uses(node: Node) -> list[int]:
+        return [id(node)] if id(node) in known else [use for one in operands(node) for use in uses(one)]
+
+    repeated = {use for use, count in Counter(uses(expression)).items() if count > 1 and not _may_repeat(known[use])}
+    if not repeated:
+        return expression
+    part = expression  # the smallest one with all repetitions, because a lambda can hold no unnest
+    while len(inner := [one for one in operands(part) if not repeated.isdisjoint(uses(one))]) == 1:
+        (part,) = inner
+    if part.get("distinct"):  # its ORDER BY must repeat the argument
+        return expression
+    new = _with_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
+    new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
+    return mapped(expression, lambda node: new if node is part else known.get(id(node)))
+
+
+def _with_variables(expression: Node, given: Sequence[Node]) -> Node:
+    computed = [one for one in given if one["class"] not in {"CONSTANT", "PARAMETER"}]
+    variables = {id(one): fill('"#operands"[$1]', constant(at)) for at, one in enumerate(computed, 1)}
+    body = mapped(expression, lambda node: variables.get(id(node)))
+    return fill('list_transform([$1], lambda "#operands": $2)[1]', call("row", *computed), body)
+
+
+def printed(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
+    """Returns the text of a query. DuckDB reads only 256 levels of JSON, so deeper expressions are printed apart."""
+    deep = {f"#{secrets.token_hex(16)}": node for node in _deep(query, 0)}
+    if deep:
+        marks = {id(one): column(name) | {"alias": one.get("alias", "")} for name, one in deep.items()}
+        query = mapped(query, lambda node: marks.get(id(node)))
+    written = json.dumps({"error": False, "statements": [{"node": query}]})
+    try:
+        text = str(connection.execute("SELECT json_deserialize_sql(?::JSON)", [written]).fetchall()[0][0])
+    except duckdb.SerializationException:
+        raise Failure.TOO_COMPLEX.error("the query is nested too deeply") from None
+    for name, node in deep.items():
+        _, _, part = printed(connection, select(node | {"alias": ""})).partition(" ")
+        text = text.replace(f'"{name}"', f"({part})")
+    return text
+
+
+def _deep(node: Node, depth: int) -> Iterator[Node]:
+    for field, child in children(node):
+        if depth > PRINTED_DEPTH_MAX and field != "function" and child.get("class") in {"FUNCTION", "CASE", "CAST"}:
+            yield child
+        else:
+            yield from _deep(child, depth + 1)
+
+
+@lru_cache(maxsize=512)
+def _parsed(template: LiteralString) -> Node:
+    expression: Node = parse("SELECT " + template, int)["select_list"][0]
+    for node in nodes(expression):
+        node.pop("query_location", None)
+    return expression
+
+
+def _may_repeat(operand: Node) -> bool:
+    return all(at < REPEATED_NODES_MAX and function_name(one) not in _VOLATILE for at, one in enumerate(nodes(operand)))
+
+
+def _type(kind: str) -> Node:
+    name = _SHORT_NAMES.get(kind, kind)
+    parts: list[Node] = []
+    if kind.endswith("]"):
+        name, parts = "list", [_type(kind.rpartition("[")[0])]
+    elif kind.startswith("DECIMAL("):
+        name, parts = "DECIMAL", list(map(constant, digits_of(kind)))
+    elif kind.startswith(("STRUCT(", "MAP(", "TUPLE(", "UNION(")):
+        name = kind.partition("(")[0]
+        fields = DuckDBPyType(kind).children[name == "UNION" :]
+        parts = [_type(str(one)) | {"alias": "" if name in {"MAP", "TUPLE"} else field} for field, one in fields]
+    elif kind.startswith(("ENUM", "VARCHAR")):
+        name = "VARCHAR"
+    return {"class": "TYPE", "type": "TYPE", "type_name": name, "qualified_name": {"path": [name]}, "children": parts}

@@ -1,0 +1,183 @@
+"""Walks the expressions of a query, and knows which tables and WITH queries each of them can see."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tokens import fold
+from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.worker.syntax.expressions import select
+from dwd.features.sql.worker.tables.constants import arguments
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    outer: Scope | None = None
+    with_queries: tuple[Node, ...] = ()
+    source: Node | None = None
+    items: tuple[Node, ...] = ()
+    """The select list, whose aliases DuckDB lets other expressions use."""
+    variables: tuple[str, ...] = ()
+    """The parameters of a lambda."""
+    elements: Node | None = None
+    """The list whose elements the first of them takes."""
+
+    def chain(self) -> Iterator[Scope]:
+        scope: Scope | None = self
+        while scope:
+            yield scope
+            scope = scope.outer
+
+    def with_query(self, source: Node) -> Node:
+        """Returns the entry of the WITH query that a source names, or an empty node."""
+        name = "" if source.get("schema_name") else fold(source.get("table_name", ""))
+        visible = (entry for one in self.chain() for entry in reversed(one.with_queries))
+        return next((entry for entry in visible if fold(entry["key"]) == name), {})
+
+    def query_of(self, expression: Node) -> Node:
+        """Returns a query with one column, in which the expression sees what it sees here."""
+        query = select(expression)
+        for scope in self.chain():
+            if scope.source or scope.with_queries:
+                source = scope.source or {"type": "EMPTY"}
+                query = select(expression, from_table=source, cte_map={"map": list(scope.with_queries)})
+                expression = {"class": "SUBQUERY", "type": "SUBQUERY", "subquery_type": "SCALAR"}
+                expression |= {"comparison_type": "INVALID", "subquery": {"node": query}}
+        return query
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Place:
+    """Where a node stands: the field of its query or table, and the expressions around it, the nearest last."""
+
+    clause: str = ""
+    parents: tuple[Node, ...] = ()
+
+
+class Scopes:
+    """Making it writes the number of its scope into each column reference, subquery and SELECT of the tree."""
+
+    def __init__(self, tree: Node) -> None:
+        self._scopes: list[Scope] = []
+        self.order: list[tuple[Node, Place]] = []
+        """All nodes. Each comes after its operands, and after the sources that it reads."""
+        self._united: dict[int, list[Node]] = {}
+        """For an item of the first query of a set operation, those at its position in the other queries."""
+        self._walk(tree, self._add(Scope()), Place())
+
+    def of(self, node: Node) -> Scope:
+        return self._scopes[int(node.get("scope", 0))]
+
+    def definition(self, node: Node) -> Node:
+        """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
+        return [node, *self._definitions(node)][-1]
+
+    def united(self, node: Node) -> list[Node]:
+        """Returns the further expressions that set operations put into this column."""
+        return [other for one in self._definitions(node) for other in self._united.get(id(one), ())]
+
+    def _definitions(self, node: Node) -> Iterator[Node]:
+        found = None
+        if node.get("subquery_type") == "SCALAR":
+            found = first_select(node["subquery"]["node"])["select_list"][0]
+        elif node["class"] == "COLUMN_REF":
+            *table, name = map(fold, node["column_names"][-2:])
+            found = self._column(self.of(node), "".join(table), name)
+        if found:
+            yield found
+            yield from self._definitions(found)
+
+    def _column(self, scope: Scope, table: str, name: str) -> Node | None:
+        for source in tables_of(scope.source):
+            if table and table != fold(alias_of(source)):
+                continue
+            named: Node = scope.with_query(source).get("value", {})
+            renamed = [fold(one) for one in source.get("column_name_alias") or named.get("aliases", ())]
+            if "function" in source and name in (renamed or [fold(source.get("alias", ""))]):
+                return dict(source["function"])
+            if query := named.get("query_node") or source.get("subquery", {}).get("node"):
+                inner = self.of(first_select(query))
+                for at, item in enumerate(inner.items):
+                    if name == (renamed[at] if at < len(renamed) else fold(name_of(item))):
+                        return item
+                    if item["class"] == "STAR" and (found := self._column(inner, "", name)):
+                        return found
+        return None
+
+    def _add(self, scope: Scope) -> int:
+        self._scopes.append(scope)
+        return len(self._scopes) - 1
+
+    def _walk(self, node: Node, number: int, place: Place) -> None:
+        kind, outer, first = node.get("type"), self._scopes[number], {"cte_map", "type_expr", "from_table"}
+        entries = tuple(node.get("cte_map", {}).get("map", ()))
+        for count, entry in enumerate(entries, 1):
+            self._walk(entry, number, Place())
+            number = self._add(Scope(outer=outer, with_queries=entries[:count]))
+        if kind == "SELECT_NODE":
+            self._walk(node["from_table"], number, Place())
+            items = tuple(node["select_list"])
+            number = self._add(Scope(outer=outer, with_queries=entries, source=node["from_table"], items=items))
+        if kind in ("SELECT_NODE", "COLUMN_REF", "SUBQUERY", "POSITIONAL_REFERENCE"):
+            node["scope"] = number
+        for field, child in children(node):
+            if field not in first:
+                inner = _scope_of_field(node, field, self._scopes[number], place)
+                below = place
+                if "class" in node:
+                    below = Place(clause=place.clause, parents=(*place.parents, node))
+                elif kind in ("SELECT_NODE", "JOIN", "TABLE_FUNCTION"):
+                    below = Place(clause=field)
+                self._walk(child, self._add(inner) if inner else number, below)
+        if kind == "SET_OPERATION_NODE" and "NAME" not in node["setop_type"]:
+            self._unite(node["children"])
+        self.order.append((node, place))
+
+    def _unite(self, queries: list[Node]) -> None:
+        for first, *others in zip(*(first_select(one)["select_list"] for one in queries), strict=False):
+            for other in others:
+                self._united.setdefault(id(first), []).extend([other, *self._united.get(id(other), ())])
+
+
+def first_select(query: Node) -> Node:
+    """Returns the SELECT that names the columns of a query."""
+    while query["type"] != "SELECT_NODE":
+        query = query.get("left") or query["children"][0]
+    return query
+
+
+def name_of(item: Node) -> str:
+    return str(item.get("alias") or item.get("column_names", ("",))[-1])
+
+
+def alias_of(source: Node) -> str:
+    return str(source.get("alias") or source.get("table_name", ""))
+
+
+def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope | None:
+    match node.get("type"), field:
+        case "JOIN", "right":
+            return Scope(outer=outer, source=node["left"])
+        case "JOIN", "condition":
+            cross = {"type": "JOIN", "join_type": "INNER", "ref_type": "CROSS"}
+            return Scope(outer=outer, source=cross | {"left": node["left"], "right": node["right"]})
+        case "PIVOT", _ if field != "source":
+            return Scope(outer=outer, source=node["source"])
+        case "RECURSIVE_CTE_NODE", "right":
+            value = {"aliases": node.get("aliases", []), "materialized": "CTE_MATERIALIZE_DEFAULT"}
+            entry = {"key": node["cte_name"], "value": value | {"query_node": node["left"]}}
+            return Scope(outer=outer, with_queries=(entry,))
+        case "LAMBDA", _ if node.get("syntax_type") != "SINGLE_ARROW":
+            variables = tuple(fold(name_of(one)) for one in nodes(node["lhs"]) if "column_names" in one)
+            given = (one for parent in place.parents[-1:] for one in arguments(parent) if one is not node)
+            return Scope(outer=outer, variables=variables, elements=next(given, None))
+        case _:
+            return None
+
+
+def tables_of(source: Node | None) -> list[Node]:
+    if source and source["type"] == "JOIN":
+        return tables_of(source["left"]) + tables_of(source["right"])
+    return [source] if source else []

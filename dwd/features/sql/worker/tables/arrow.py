@@ -1,0 +1,77 @@
+"""Turns pages (`dwd.features.sql.core.pages`) into Arrow, without a Python object for any row."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dwd.features.sql.core.answers import Column
+from dwd.features.sql.core.pages import BETWEEN, ITEM, NULL, split_page
+from dwd.features.sql.core.tables import INTEGER, LIST, MAP, NUMBER, TEXT, TIME, TRUTH
+
+PAGES_BEFORE_AHEAD = 4
+"""A scan that a LIMIT ends early reads nothing in vain."""
+_TYPES: Mapping[str, pa.DataType] = {
+    TEXT: pa.string(),
+    INTEGER: pa.int64(),
+    NUMBER: pa.float64(),
+    TRUTH: pa.bool_(),
+    TIME: pa.timestamp("ms", tz="UTC"),
+    LIST: pa.list_(pa.string()),
+    MAP: pa.map_(pa.string(), pa.string()),
+}
+
+
+class Stream:
+    """What DuckDB reads. Each reading gets a scan of its own, for a stream that was read before would seem empty."""
+
+    def __init__(self, columns: Iterable[Column], pages: Callable[[], Iterable[bytes]]) -> None:
+        self._columns, self._pages = tuple(columns), pages
+        self._schema = pa.schema([(column.name, _TYPES[column.type]) for column in self._columns])
+
+    def __arrow_c_schema__(self) -> object:
+        return self._schema.__arrow_c_schema__()
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        reader: Any = pa.RecordBatchReader.from_batches(self._schema, map(self._batch, _read_ahead(self._pages())))
+        return reader.__arrow_c_stream__(requested_schema)
+
+    def _batch(self, page: bytes) -> pa.RecordBatch:
+        rows, written = split_page(page)
+        arrays = [_array(one, column.type) for one, column in zip(written, self._columns, strict=True)]
+        whole = [one if len(one) == rows else pa.repeat(one[0], rows) for one in arrays]
+        return pa.RecordBatch.from_arrays(whole, schema=self._schema)
+
+
+def _read_ahead(pages: Iterable[bytes]) -> Iterator[bytes]:
+    """Has the daemon make the next page while this one is worked on."""
+    rest = iter(pages)
+    yield from islice(rest, PAGES_BEFORE_AHEAD)
+    thread = ThreadPoolExecutor(1)  # nothing waits for it to end: the process ends with the query
+    coming = thread.submit(next, rest, b"")
+    while page := coming.result():
+        coming = thread.submit(next, rest, b"")
+        yield page
+
+
+def _array(written: bytes, kind: str) -> Any:
+    cells = _split(pa.array([written], pa.binary()), BETWEEN).flatten()
+    if NULL in written:
+        cells = pc.if_else(pc.equal(cells, pa.scalar(NULL)), pa.scalar(None, pa.binary()), cells)
+    if kind == LIST:
+        return pc.list_slice(_split(cells, ITEM), 1).cast(_TYPES[LIST])
+    if kind == MAP:
+        items = _split(cells, ITEM)
+        keys, values = (pc.list_slice(items, first, step=2).cast(_TYPES[LIST]) for first in (1, 2))
+        return pa.MapArray.from_arrays(keys.offsets, keys.values, values.values, mask=cells.is_null())
+    texts = cells.cast(pa.string())
+    return (texts.cast(pa.int64()) if kind == TIME else texts).cast(_TYPES[kind])
+
+
+def _split(cells: Any, mark: bytes) -> Any:
+    return pc.call_function("split_pattern", [cells], pc.SplitPatternOptions(mark))  # type: ignore[arg-type]

@@ -1,0 +1,66 @@
+"""Gives DuckDB the system tables that a query names, and says in words what each scan reads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+
+import duckdb
+
+from dwd.base.units import first_few, format_instant
+from dwd.features.sql.core.ranges import Range, beginning, time_of
+from dwd.features.sql.core.scans import EVERY_ROW, Scan, encode_scan
+from dwd.features.sql.guard.checked import Checked
+from dwd.features.sql.worker.tables.arrow import Stream
+from dwd.features.sql.worker.tables.constants import Constants
+from dwd.features.sql.worker.tables.pushdown import scan_of
+from dwd.meta.core.shard.ranges import LAST
+
+
+def bind_tables(
+    connection: duckdb.DuckDBPyConnection, checked: Checked, pages: Callable[[bytes], Iterable[bytes]]
+) -> tuple[str, ...]:
+    """Returns lines for the plan. `pages` answers a scan."""
+    lines: list[str] = []
+    for table, scan in zip(checked.tables, _scans(connection, checked), strict=True):
+        columns = (column for column in table.columns if column.name in scan.columns)
+        connection.register(table.name, Stream(columns, partial(pages, encode_scan(scan))))
+        lines += (f"Scan of {table.name}", f"  columns: {', '.join(scan.columns)}", *_filter_lines(scan))
+    return tuple(lines)
+
+
+def _scans(connection: duckdb.DuckDBPyConnection, checked: Checked) -> list[Scan]:
+    if not checked.tables:
+        return []
+    constants = Constants(connection, checked)
+    try:
+        return [scan_of(table, checked.tree, constants) for table in checked.tables]
+    except duckdb.Error:  # the query itself will fail at that expression, and say where
+        constants.give_up()
+        return [scan_of(table, checked.tree, constants) for table in checked.tables]
+
+
+def _filter_lines(scan: Scan) -> list[str]:
+    if scan.filter in (EVERY_ROW, ()):
+        return [f"  rows:    {'all' if scan.filter else 'none'}"]
+    cases = (
+        "; ".join(f"{column} {first_few(_words(column, one) for one in ranges)}" for column, ranges in case.items())
+        for case in scan.filter
+    )
+    return [f"  {'or:     ' if number else 'rows:   '} {case}" for number, case in enumerate(cases)]
+
+
+def _words(column: str, values: Range) -> str:
+    def shown(value: bytes) -> str:
+        if column == "time":
+            return format_instant(time_of(value))
+        return repr(value.decode(errors="replace"))
+
+    first, end = values
+    if values.is_point:
+        return f"is {shown(first)}"
+    if column != "time" and values == beginning(first):
+        return f"begins with {shown(first)}"
+    start = f"after {shown(first[:-1])}" if column != "time" and first.endswith(b"\0") else f"from {shown(first)}"
+    stop = f"through {shown(end[:-1])}" if column != "time" and end.endswith(b"\0") else f"before {shown(end)}"
+    return " ".join(words for words, wanted in ((start, first), (stop, end != LAST)) if wanted)

@@ -1,0 +1,119 @@
+"""Finds the values of expressions that name no column. DuckDB works them out, so they are what the query will see."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from copy import deepcopy
+
+import duckdb
+
+from dwd.features.sql.core.tables import TEXT, TIME
+from dwd.features.sql.guard.checked import Checked, Node
+from dwd.features.sql.guard.tree import nodes
+
+EVALUATIONS_MAX = 32
+PLAIN_SELECT = {
+    "type": "SELECT_NODE",
+    "cte_map": {},
+    "from_table": {"type": "EMPTY"},
+    "aggregate_handling": "STANDARD_HANDLING",
+}
+"""A SELECT that has nothing but its list of expressions, without that list."""
+_CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE"})
+_FUNCTIONS = frozenset(
+    {"+", "-", "*", "/", "//", "||", "concat", "lower", "upper", "trunc", "now", "today", "date_trunc", "time_bucket"}
+    | {"epoch_ms", "to_timestamp", "to_years", "to_months", "to_weeks", "to_days", "to_hours", "to_minutes"}
+    | {"to_seconds", "to_milliseconds", "to_microseconds", "microsecond", "round", "replace", "regexp_replace"}
+)
+"""Each gives the same for the same arguments, throughout a transaction."""
+_CLOCK_WORDS = frozenset({"current_timestamp", "current_date"})
+"""The parser takes these for columns, and they are where a source has a column of that name."""
+_TIMES = frozenset({TEXT, TIME, "TIMESTAMP", "DATE"})
+
+
+class Constants:
+    """Each method returns None for an expression that is no constant of its type, and for NULL.
+
+    Raises duckdb.Error where an expression fails.
+    """
+
+    def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
+        self._connection, self._values = connection, checked.values
+        self._known: dict[int, duckdb.DuckDBPyRelation] = {}
+        self._evaluations_max = EVALUATIONS_MAX
+        aliases = {name.lower() for node in nodes(checked.tree) for name in _aliases(node)}
+        self._clock_words = frozenset() if checked.reads or checked.views else _CLOCK_WORDS - aliases
+
+    def text(self, node: Node) -> str | None:
+        found: object = None
+        if node["class"] == "PARAMETER":
+            found = self._values.get(node["identifier"])
+        elif node["class"] == "CONSTANT":
+            literal = node.get("literal", {})
+            found = literal.get("text", "") if literal.get("kind") == "STRING" else None
+        elif (relation := self._evaluated(node)) is not None and str(relation.types[0]) == TEXT:
+            found = relation.fetchall()[0][0]
+        return found if isinstance(found, str) else None
+
+    def texts(self, node: Node) -> list[str] | None:
+        """Returns the items of a list."""
+        if function_name(node) == "list_value":
+            return self.each_text(arguments(node))
+        found = self._values.get(node["identifier"]) if node["class"] == "PARAMETER" else None
+        items = [one for one in found if isinstance(one, str)] if isinstance(found, tuple) else []
+        return items if isinstance(found, tuple) and len(items) == len(found) else None
+
+    def each_text(self, expressions: Iterable[Node]) -> list[str] | None:
+        found = [self.text(one) for one in expressions]
+        return None if None in found else [one for one in found if one is not None]
+
+    def microseconds(self, node: Node) -> int | None:
+        """Returns a time as Unix microseconds."""
+        relation = self._evaluated(node)
+        if relation is None or str(relation.types[0]) not in _TIMES:
+            return None
+        found: int | None = relation.project("epoch_us(CAST(#1 AS TIMESTAMPTZ))").fetchall()[0][0]
+        return found
+
+    def give_up(self) -> None:
+        """Ends the transaction that a failure has spoilt. From now on only plain texts are constants."""
+        self._connection.rollback()
+        self._known, self._evaluations_max = {}, 0
+
+    def _evaluated(self, node: Node) -> duckdb.DuckDBPyRelation | None:
+        new = id(node) not in self._known and len(self._known) < self._evaluations_max
+        if new and all(map(self._is_fixed, nodes(node))):
+            if not self._known:
+                self._connection.begin()  # the query runs in it too, and so has the same now()
+            expression, values = deepcopy(node), []
+            for parameter in (one for one in nodes(expression) if one.get("class") == "PARAMETER"):
+                values.append(self._values.get(parameter["identifier"]))
+                parameter["identifier"] = str(len(values))
+            written = json.dumps(
+                {"error": False, "statements": [{"node": {**PLAIN_SELECT, "select_list": [expression]}}]}
+            )
+            ((printed,),) = self._connection.execute("SELECT json_deserialize_sql(?::JSON)", [written]).fetchall()
+            # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
+            self._known[id(node)] = self._connection.sql(printed, params=values)
+        return self._known.get(id(node))
+
+    def _is_fixed(self, node: Node) -> bool:
+        if node.get("class") == "COLUMN_REF":
+            return ".".join(node["column_names"]).lower() in self._clock_words
+        return "class" not in node or node["class"] in _CLASSES or function_name(node) in _FUNCTIONS
+
+
+def function_name(node: Node) -> str:
+    """Returns the name of a plain call or of an operator. It is empty for anything else, such as `key.lower()`."""
+    if node.get("class") != "FUNCTION" or any("name" in argument for argument in node.get("arguments", ())):
+        return ""
+    return ".".join(node["qualified_name"]["path"]).lower()
+
+
+def arguments(call: Node) -> list[Node]:
+    return [argument["expression"] for argument in call.get("arguments", ())]
+
+
+def _aliases(node: Node) -> list[str]:
+    return [node.get("alias", ""), *node.get("column_name_alias", ()), *node.get("aliases", ())]

@@ -1,0 +1,158 @@
+"""Works out the scan of each system table from the tree of a query.
+
+A table has one scan, however often it is named: it has the columns and the rows that any of its uses needs.
+A use is narrowed by the WHERE of the SELECT that has it in its FROM, and by the ON of its own join.
+
+Invariant: the query gives the same result over the scan as over the whole table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from functools import reduce
+
+from dwd.features.sql.core.answers import Column
+from dwd.features.sql.core.catalogue import Table
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan, may_be_bucket
+from dwd.features.sql.core.tables import NARROWING, OBJECT_VERSIONS, OBJECTS, TEXT
+from dwd.features.sql.guard.checked import Node
+from dwd.features.sql.guard.tree import children, nodes
+from dwd.features.sql.worker.tables.conditions import Conditions, both, either
+from dwd.features.sql.worker.tables.constants import PLAIN_SELECT, Constants
+
+_SELECT = "SELECT_NODE"
+_PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
+"""In other kinds, such as ASOF and POSITIONAL, the partner of a row depends on the other rows."""
+_SHOWS_RIGHT = frozenset({"INNER", "LEFT", "RIGHT", "FULL", "OUTER"})
+_DROPS_RIGHT = frozenset({"INNER", "LEFT", "SEMI", "ANTI"})
+"""A row of the right table for which ON is never true plays no part in these joins."""
+_ALL = {"class": "STAR", "type": "STAR", "columns": True}
+_BUCKET = Column(name="bucket", type=TEXT)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Use:
+    """A table in the FROM of a SELECT."""
+
+    table: Node
+    select: Node
+    conditions: tuple[Node, ...]
+    """The rows that fail any of these play no part."""
+    shares_names: bool = False
+    """USING makes one column of two, so a name without its table may mean another's value."""
+
+    @property
+    def alias(self) -> str:
+        name: str = self.table.get("alias") or self.table["table_name"]
+        return name.lower()
+
+
+def scan_of(table: Table, tree: Node, constants: Constants) -> Scan:
+    """Raises duckdb.Error as `Constants` does."""
+    named = _named_buckets(tree, constants) if table.name in {OBJECTS.name, OBJECT_VERSIONS.name} else ()
+    selects = (node for node in nodes(tree) if node.get("type") == _SELECT)
+    uses = [use for select in selects for use in _uses(select) if use.table.get("resolved") == table.name]
+    every = tuple(column.name for column in table.columns)
+    if len(uses) != sum(node.get("resolved") == table.name for node in nodes(tree)):
+        return Scan(table=table.name, columns=every, named=named)
+    names = {name.lower() for node in nodes(tree) for name in _names(node)}
+    whole = any(_needs_every_column(use, tree) for use in uses)
+    return Scan(
+        table=table.name,
+        columns=every if whole else tuple(name for name in every if name in names) or every[:1],
+        filter=either(_filter(use, table, constants) for use in uses),
+        named=named,
+        distinct=all(map(_is_distinct, uses)),
+    )
+
+
+def _uses(select: Node) -> Iterator[_Use]:
+    """Leaves out a table that is renamed column by column, or that stands in a PIVOT or a natural join."""
+    conditions = (select["where_clause"],) if "where_clause" in select else ()
+    waiting = [(_Use(table=select["from_table"], select=select, conditions=conditions), "sample" not in select)]
+    while waiting:
+        use, narrows = waiting.pop()
+        node = use.table
+        narrows = narrows and "sample" not in node
+        if node["type"] == "BASE_TABLE" and "column_name_alias" not in node:
+            yield use if narrows else replace(use, conditions=())
+        elif node["type"] == "JOIN" and node["ref_type"] != "NATURAL" and "alias" not in node:
+            kind, on = node["join_type"], (node["condition"],) if "condition" in node else ()
+            narrows = narrows and node["ref_type"] in _PLAIN_JOINS and kind in _SHOWS_RIGHT | _DROPS_RIGHT
+            use = replace(use, shares_names=use.shares_names or "using_columns" in node)
+            left = use.conditions + (on if kind == "INNER" else ())
+            right = (use.conditions if kind in _SHOWS_RIGHT else ()) + (on if kind in _DROPS_RIGHT else ())
+            waiting.append((replace(use, table=node["left"], conditions=left), narrows))
+            waiting.append((replace(use, table=node["right"], conditions=right), narrows))
+
+
+def _filter(use: _Use, table: Table, constants: Constants) -> Filter:
+    columns = {column.name: column for column in table.columns if column.name in NARROWING[table.name]}
+
+    def resolve(node: Node) -> Column | None:
+        *qualifier, name = [part.lower() for part in node.get("column_names", ("",))]
+        return columns.get(name) if qualifier == [use.alias] or not (qualifier or use.shares_names) else None
+
+    return reduce(both, map(Conditions(constants, resolve).filter, use.conditions), EVERY_ROW)
+
+
+def _is_distinct(use: _Use) -> bool:
+    """Returns whether the use is a SELECT DISTINCT of plain columns, from this table alone."""
+    select = use.select
+    first, *others = select.get("modifiers", ({},))
+    classes = {node.get("class") for part in (*select["select_list"], *others) for node in nodes(part)}
+    return (
+        first == {"type": "DISTINCT_MODIFIER"}
+        and select["from_table"] is use.table
+        and "sample" not in use.table
+        and set(select) <= {*PLAIN_SELECT, "select_list", "modifiers", "where_clause"}
+        and classes <= {None, "COLUMN_REF", "CONSTANT", "PARAMETER", "STAR"}
+    )
+
+
+def _names(node: Node) -> list[str]:
+    """Returns all in a node that may name a column."""
+    return [*node.get("column_names", ()), *node.get("using_columns", ()), node.get("relation_name", ""), *_owner(node)]
+
+
+def _owner(node: Node) -> list[str]:
+    """Returns what stands before the name of a function: `key.lower()` is `lower(key)`."""
+    path: list[str] = node["qualified_name"]["path"] if node.get("class") == "FUNCTION" else []
+    return path[:-1]
+
+
+def _needs_every_column(use: _Use, tree: Node) -> bool:
+    """Returns whether a star, a position or the whole row stands for the table's columns."""
+    for node in nodes(tree):
+        last = (*node.get("column_names", ())[-1:], *_owner(node)[-1:], node.get("relation_name", ""))
+        if use.alias in map(str.lower, last):
+            return True
+    waiting = [use.select]
+    while waiting:
+        node = waiting.pop()
+        if node.get("class") in {"STAR", "POSITIONAL_REFERENCE"} and "relation_name" not in node:
+            return True
+        if not (node is not use.select and node.get("type") == _SELECT) and not _orders_by_all(use.select, node):
+            waiting += (child for _, child in children(node))
+    return False
+
+
+def _orders_by_all(select: Node, node: Node) -> bool:
+    """The ORDER BY ALL of a SELECT is parsed as a star, and means the columns of the result."""
+    orders = (order for modifier in select.get("modifiers", ()) for order in modifier.get("orders", ()))
+    return node.get("expression") == _ALL and any(order is node for order in orders)
+
+
+def _named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
+    """Returns the texts with which any column `bucket` is compared for equality, wherever that stands."""
+    conditions = Conditions(
+        constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
+    )
+    tests = filter(None, map(conditions.test, nodes(tree)))
+    found = {one.first.decode(errors="replace") for _, ranges, _ in tests for one in ranges if one.is_point}
+    names = sorted(filter(may_be_bucket, found))
+    if len(names) > NAMED_MAX:
+        raise Failure.TOO_COMPLEX.error(f"the query names more than {NAMED_MAX} buckets", hint="use LIKE, or a join")
+    return tuple(names)

@@ -1,0 +1,92 @@
+"""Ends an upgrade's job before it reaches the target, by a stop, a rollback or a cancellation."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+from dwd.base.errors import Conflict, DwError
+from dwd.base.ids import job_name
+from dwd.features.upgrade import notices
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.values import Phase, Upgrade
+from dwd.features.upgrade.rollout import Rollout
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import RunningJob
+
+WORKING = frozenset({Phase.CANARY, Phase.ROLLING, Phase.ROLLING_BACK})
+REASON_CHARACTERS_MAX = 600
+
+
+async def held(parts: UpgradeContext, job: RunningJob) -> Upgrade:
+    """Returns the upgrade that the job works on. Raises Conflict where another job has taken it, or it has stopped."""
+    upgrade = await parts.book.require_newest()
+    require_held_by(upgrade, job.id)
+    if upgrade.phase is Phase.STOPPED:
+        raise stopped(upgrade)
+    return upgrade
+
+
+def require_held_by(upgrade: Upgrade, job: int) -> None:
+    if upgrade.job != job:
+        message = f"job {job_name(upgrade.job)} has taken the upgrade over"
+        raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
+
+
+async def keep(parts: UpgradeContext, job: RunningJob, changed: Upgrade) -> Upgrade:
+    """Stores the job's changes to the upgrade that it owns."""
+
+    def change(old: Upgrade) -> Upgrade:
+        require_held_by(old, job.id)
+        return replace(changed, reason=changed.reason[:REASON_CHARACTERS_MAX])
+
+    return await parts.book.change(changed.number, change, fence=job.fence)
+
+
+async def stop(parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
+    """Stops the upgrade, and returns the job's error. A failed node keeps its restart notices until they expire."""
+    return stopped(await keep(parts, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
+
+
+def stopped(upgrade: Upgrade) -> DwError:
+    what, other = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
+    hint = f"mend that, then `dwctl upgrade resume`; or `dwctl upgrade {other}`"
+    return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
+
+
+async def roll_back(parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, forced: bool = False) -> Upgrade:
+    """Rolls every node back to the source release. Raises Conflict upgrade.stopped if a node fails to switch."""
+    if upgrade.phase is Phase.ROLLED_BACK:
+        return upgrade
+    rollout = Rollout(parts, job, upgrade, back=True, forced=forced)
+    if trouble := await rollout.run():
+        raise await stop(parts, job, upgrade, trouble.reason)
+    await notices.withdraw(parts, job)
+    return await keep(parts, job, replace(upgrade, phase=Phase.ROLLED_BACK, straggler=rollout.straggler))
+
+
+@asynccontextmanager
+async def stopping_on_error(parts: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
+    """Stops the upgrade when an error ends its job, so that the record shows the reason."""
+    try:
+        yield
+    except DwError as error:
+        if not error.retryable and error.code != FENCED:
+            await _stop_if_held(parts, job, error.message)
+        raise
+
+
+async def cancelled(parts: UpgradeContext, job: RunningJob) -> None:
+    """Leaves each node on its current release, and returns all nodes to service."""
+    await notices.withdraw(parts, job, own=True)
+    await _stop_if_held(parts, job, f"job {job_name(job.id)} was cancelled")
+
+
+async def _stop_if_held(parts: UpgradeContext, job: RunningJob, reason: str) -> None:
+    def change(old: Upgrade) -> Upgrade:
+        is_held = old.job == job.id and old.phase in WORKING
+        return replace(old, phase=Phase.STOPPED, reason=reason[:REASON_CHARACTERS_MAX]) if is_held else old
+
+    if (upgrade := await parts.book.newest()) is not None:
+        await parts.book.change(upgrade.number, change, fence=job.fence)

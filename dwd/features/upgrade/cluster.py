@@ -1,0 +1,71 @@
+"""The running cluster as an upgrade sees it: from the daemons, the history of their metrics, and the SLOs."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+
+from dwd.base.ids import NodeId
+from dwd.base.policy import Goal
+from dwd.cluster.failover.core.preflight import preflight
+from dwd.cluster.failover.core.successors import moves_away
+from dwd.cluster.failover.leader_handover import LeaderHandover
+from dwd.cluster.survival.assessor import Assessor
+from dwd.features.slo.core.burns import Burn
+from dwd.features.slo.reader import SloReader
+from dwd.features.upgrade.core.canary import QUANTILE, Served
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot
+from dwd.features.upgrade.rpc.snapshot import take_snapshot
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.net.rpc.channels import Channels
+from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHistory, Query, Read
+
+METRICS_SECONDS = 5.0
+_REQUESTS, _DURATION, _OPERATION = "dwd.gateway.requests", "dwd.gateway.request.duration", "operation"
+_OUR_FAULT = "50[0234]"
+"""Status 501 is a client's wish for what does not exist."""
+
+
+class LiveCluster:
+    """Implements `dwd.features.upgrade.ports.Cluster`."""
+
+    def __init__(
+        self, *, assessor: Assessor, handing: LeaderHandover, channels: Channels, history: MetricHistory
+    ) -> None:
+        self._assessor, self._handing, self._channels, self._history = assessor, handing, channels, history
+        self._survey = assessor.survey
+        self._meta, self._clock = self._survey.meta, self._survey.clock
+
+    async def snapshot(self) -> ClusterSnapshot:
+        return await take_snapshot(self._channels, self._meta.view.topology(), self._meta.groups())
+
+    def weakest_goal(self) -> Goal:
+        return min((policy.goal for policy in self._survey.policies()), key=list(Goal).index, default=Goal.NONE)
+
+    async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
+        picture = await self._assessor.picture()
+        found = await self._survey.aside(partial(preflight, picture, frozenset(going), self._survey.policies()))
+        return found.blockers if forced else (*found.blockers, *found.refusals)
+
+    async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
+        await self._handing.attempt(job, lambda groups: moves_away(groups, going, self._handing.takers()))
+
+    async def served(self, seconds: int) -> tuple[Served, ...]:
+        query = partial(Query, window_seconds=seconds, by=(NODE, _OPERATION))
+        queries = (
+            query(metric=_REQUESTS, read=Read.INCREASE),
+            query(metric=_REQUESTS, read=Read.INCREASE, where=(Matcher("status", _OUR_FAULT, Match.PATTERN),)),
+            query(metric=_DURATION, read=Read.QUANTILE, quantile=QUANTILE),
+        )
+        answer = await self._history.ask(queries, NOW, self._clock.monotonic() + METRICS_SECONDS)
+        requests, errors, latency = (
+            {(one.labels[NODE], one.labels.get(_OPERATION, "")): one.last for one in found} for found in answer.results
+        )
+        return tuple(
+            Served(node=key[0], operation=key[1], requests=count, errors=errors.get(key) or 0, seconds=latency.get(key))
+            for key, count in requests.items()
+            if count
+        )
+
+    async def burns(self, since: int) -> tuple[Burn, ...]:
+        return await SloReader(self._meta, self._clock).burns(since)

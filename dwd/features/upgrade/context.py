@@ -1,0 +1,56 @@
+"""Holds the dependencies of the upgrade jobs on one node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import JobId, NodeId
+from dwd.base.releases import Release
+from dwd.features.upgrade.core.values import Method
+from dwd.features.upgrade.ports import Cluster, Switcher
+from dwd.features.upgrade.store import UpgradeStore
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.jobs.ports import JobMeta
+from dwd.meta.records import CALL_SECONDS
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeContext:
+    node: NodeId
+    meta: JobMeta
+    clock: Clock
+    book: UpgradeStore
+    cluster: Cluster
+    method: Method
+    """How nodes change their binary if the upgrade's spec names no method."""
+    switcher: Callable[[Method], Switcher]
+    """Raises InvalidArgument for a method that this node is not set up for."""
+
+    def deadline(self) -> float:
+        return self.clock.monotonic() + CALL_SECONDS
+
+    async def live_job(self, job: int) -> JobRow | None:
+        """Returns the job unless it is over. The answer is linearizable."""
+        row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
+        return None if row is None or row.over else row
+
+    async def last_release(self, series: str, method: Method) -> str:
+        """Returns the rollback target for nodes switched by hand: the latest installed, or else recorded, release."""
+        known = [Release.parse(f"{series}.0")]
+        if (last := await self.book.newest()) is not None:
+            known.append(Release.parse(last.source if last.going_back else last.order.target))
+        installed: list[Release] = []
+        with suppress(DwError):  # nodes that are switched by hand may have no supervisor
+            if found := await self.switcher(method).look(self.meta.view.topology().nodes[0]):
+                installed = [one for one in found.installed if one.series == series]
+        return str(max(installed or [one for one in known if one.series == series]))
+
+    def sequence(self, method: Method, *, back: bool) -> Sequence[str] | None:
+        """Returns the names of all nodes in the only order that the method allows, or None where any will do."""
+        rows = self.switcher(method).sequence(self.meta.view.topology().nodes, back=back)
+        return None if rows is None else [row.name for row in rows]

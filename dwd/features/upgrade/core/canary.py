@@ -1,0 +1,131 @@
+"""Judges the canary against the nodes that still run the old release, over the same seconds.
+
+    restart    its daemon ended unasked, even once
+    errors     it fails over 1 % of its requests, and 3 times the share of its peers
+    latency    for some operation, its 90th percentile is 3 times that of its slowest peer, and 25 ms more
+    memory     it keeps outgrowing its largest peer, and is a quarter and 64 MiB above it
+
+Load, a slow disk elsewhere and careless clients hit the peers too, so they are not held against the canary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.units import MIB, counted, format_bytes, format_duration
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot
+
+FACTOR = 3.0
+QUANTILE = 0.9
+REQUESTS_MIN = 20
+"""Fewer requests of an operation on a node say nothing of its speed."""
+SLOWER_SECONDS_MIN = 0.025
+ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
+GROWTH_BYTES_MIN = 8 * MIB
+"""A leak adds this much in each of the last three quarters of the watch. A cache that has filled does not."""
+EXCESS_BYTES_MIN, EXCESS_SHARE_MIN = 64 * MIB, 0.25
+SAMPLES_MAX = 64
+START_SLACK_SECONDS = 5.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Served:
+    """The requests of one operation on one node. `seconds` is the latency at QUANTILE."""
+
+    node: str
+    operation: str
+    requests: float
+    errors: float = 0.0
+    seconds: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SoakCursor:
+    """The observations of the canary so far. Another runner resumes the soak from this cursor."""
+
+    seconds: float = 0.0
+    """How long it has been watched. Time in which no runner looked does not count."""
+    seen_unix_ms: int = 0
+    uptime_seconds: float = 0.0
+    looks: int = 0
+    stride: int = 1
+    excess: tuple[int, ...] = ()
+    """By how many bytes its memory exceeded that of its largest peer, at every `stride`th look."""
+    peer_bytes: int = 0
+
+    def after(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
+        """Returns the watch with one more look at a canary that answers, so many seconds after the last."""
+        own = snapshot.nodes[canary]
+        peers = [one.memory_bytes for one in snapshot.nodes.values() if one.answers and one.release != own.release]
+        peer_bytes = max(peers, default=self.peer_bytes or own.memory_bytes)
+        stride, excess = self.stride, self.excess
+        if self.looks % stride == 0:
+            excess = (*excess, own.memory_bytes - peer_bytes)
+        if len(excess) > SAMPLES_MAX:
+            stride, excess = 2 * stride, excess[::2]
+        return replace(
+            self,
+            seconds=self.seconds + seconds,
+            seen_unix_ms=now_ms,
+            uptime_seconds=own.uptime_seconds,
+            looks=self.looks + 1,
+            stride=stride,
+            excess=excess,
+            peer_bytes=peer_bytes,
+        )
+
+
+def restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool:
+    """Returns whether the daemon has started since the last look, however long ago that was."""
+    unseen_seconds = (now_ms - watch.seen_unix_ms) / 1000
+    return bool(watch.looks) and uptime_seconds < max(watch.uptime_seconds, unseen_seconds - START_SLACK_SECONDS)
+
+
+def leak(watch: SoakCursor) -> str:
+    """Returns how the canary's memory runs away, or nothing."""
+    last = len(watch.excess) - 1
+    if last < 4 or watch.excess[last] < EXCESS_BYTES_MIN + EXCESS_SHARE_MIN * watch.peer_bytes:
+        return ""
+    first, second, third, now = (watch.excess[last * quarter // 4] for quarter in (1, 2, 3, 4))
+    if min(second - first, third - second, now - third) < GROWTH_BYTES_MIN:
+        return ""
+    return (
+        f"its memory keeps growing, and is {format_bytes(now)} above the {format_bytes(watch.peer_bytes)} of its peers"
+    )
+
+
+def regression(served: Sequence[Served], canary: str) -> str:
+    """Returns how the canary serves clients worse than its peers do, or nothing."""
+    own, peers = [one for one in served if one.node == canary], [one for one in served if one.node != canary]
+    errors, share = sum(one.errors for one in own), _error_share(own)
+    if errors >= ERRORS_MIN and share > max(ERROR_SHARE_MIN, FACTOR * _error_share(peers)):
+        return f"it failed {share:.1%} of its requests, and its peers {_error_share(peers):.1%}"
+    for operation, seconds, usual in _compared(served, canary):
+        if seconds > max(FACTOR * usual, usual + SLOWER_SECONDS_MIN):
+            took = f"{format_duration(seconds)}, and on its peers {format_duration(usual)}"
+            return f"it is slow: the slowest tenth of {operation} took over {took}"
+    return ""
+
+
+def evidence(served: Sequence[Served], canary: str, watch: SoakCursor) -> str:
+    """Says what a canary that has passed was judged by. It also says what could not be judged."""
+    requests = round(sum(one.requests for one in served if one.node == canary))
+    watched = format_duration(round(watch.seconds))
+    told = f"{canary} showed no fault in {watched}, judged by {counted(requests, 'request')}"
+    return told if _compared(served, canary) else f"{told}; too few were served to compare its latency"
+
+
+def _error_share(served: Sequence[Served]) -> float:
+    return sum(one.errors for one in served) / max(1.0, sum(one.requests for one in served))
+
+
+def _compared(served: Sequence[Served], canary: str) -> list[tuple[str, float, float]]:
+    """Returns each operation that can be compared, with the seconds of the canary and of its slowest peer."""
+    own: dict[str, float] = {}
+    peers: dict[str, float] = {}
+    for one in served:
+        if one.seconds is not None and one.requests >= REQUESTS_MIN:
+            side = own if one.node == canary else peers
+            side[one.operation] = max(one.seconds, side.get(one.operation, 0.0))
+    return [(operation, own[operation], peers[operation]) for operation in sorted(own.keys() & peers.keys())]

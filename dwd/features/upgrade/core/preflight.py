@@ -1,0 +1,236 @@
+"""Judges whether an upgrade may begin. Each check is a function of what was gathered for it.
+
+Invariant: a check whose facts could not be gathered has failed.
+A waiver exists only where an operator can know better, or can accept the cost (docs/design/upgrades.md).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.ids import job_name
+from dwd.base.policy import Goal
+from dwd.base.slo.objectives import Unit
+from dwd.base.units import DAY_SECONDS, GIB, counted, first_few, format_bytes, format_duration, time_left
+from dwd.cluster.decommission.core.facts import group_name
+from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
+from dwd.cluster.survival.core.loss_analysis import LossAnalysis
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.features.diagnosis.core.checks.disks import FULL_CRITICAL
+from dwd.features.diagnosis.core.machine import Disk
+from dwd.features.slo.core.budgets import BudgetStatus, State
+from dwd.features.upgrade.core.values import PreflightResult
+from dwd.meta.core.control.job_rows import JobRow
+
+BACKUP_SECONDS_MAX = DAY_SECONDS
+DATA_FREE_BYTES_MIN = GIB
+"""Logs cannot be cut while a follower is away, and migrations write rows anew."""
+NAMED_MAX = 3
+UNINTERRUPTIBLE = frozenset(
+    {
+        "authority.drop",
+        "authority.rotate",
+        "keyring.rotate",
+        "backup.restore",
+        "drill.run",
+        "failover.node",
+        "failover.zone",
+        "node.drain",
+        "node.remove",
+        "node.replace",
+        "region.failback",
+        "region.failover",
+        "region.fence",
+        "region.remove",
+    }
+)
+"""Every job survives a restart. These take nodes away themselves, need all nodes, or are somebody's emergency."""
+
+
+class Check(StrEnum):
+    """In the order in which they are shown."""
+
+    VERSIONS = "versions"
+    NODES = "nodes"
+    QUORUM = "quorum"
+    SURVIVAL = "survival"
+    JOBS = "jobs"
+    DISK = "disk"
+    CERTIFICATES = "certificates"
+    BACKUPS = "backups"
+    ERROR_BUDGET = "error-budget"
+    INSTALLED = "installed"
+    CONFIGURATION = "configuration"
+
+
+WAIVABLE = (Check.QUORUM, Check.SURVIVAL, Check.DISK, Check.CERTIFICATES, Check.BACKUPS, Check.ERROR_BUDGET)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Credential:
+    """The certificate of a node, or the authority that signs."""
+
+    holder: str
+    seconds_left: float
+    alarmed: bool
+    """Its renewal is overdue (`dwd.net.pki.renewal`)."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Daemon:
+    """A node, as the status of the cluster tells it."""
+
+    name: str
+    up: bool
+    release: str = ""
+    failed_over: bool = False
+
+
+def passed(check: Check, text: str) -> PreflightResult:
+    return PreflightResult(check=check, passed=True, text=text)
+
+
+def failed(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = True) -> PreflightResult:
+    """`waivable` only matters for the checks that have a waiver."""
+    more = f"; and {len(faults) - NAMED_MAX} more" if len(faults) > NAMED_MAX else ""
+    text = "; ".join(faults[:NAMED_MAX]) + more
+    return PreflightResult(check=check, passed=False, text=text, hint=hint, waivable=waivable and check in WAIVABLE)
+
+
+def unknown(check: Check, why: str) -> PreflightResult:
+    """A waiver accepts a known cost. Nobody may waive a quorum that was not looked at."""
+    hint = "see `dwctl cluster status`, then try again"
+    return failed(check, [f"it could not be checked: {why}"], hint, waivable=check is not Check.QUORUM)
+
+
+def nodes(daemons: Sequence[Daemon]) -> PreflightResult:
+    if down := [one.name for one in daemons if not one.up]:
+        hint = f"bring it back or remove it: `dwctl why {down[0]}`"
+        return failed(Check.NODES, [f"no answer from {first_few(down)}"], hint)
+    if aside := [one.name for one in daemons if one.failed_over]:
+        hint = f"return it: `dwctl failover node {aside[0]} --return`"
+        return failed(Check.NODES, [f"failed over: {first_few(aside)}"], hint)
+    return passed(Check.NODES, f"{len(daemons)} of {len(daemons)} are up")
+
+
+def quorum(picture: SurvivalSnapshot) -> PreflightResult:
+    """It can be waived only where the cluster is too small ever to pass."""
+    now = LossAnalysis(picture)
+    if stopped := now.now().stopped:
+        faults = [f"{group_name(group)} has no quorum" for group in stopped]
+        return failed(Check.QUORUM, faults, "see `dwctl raft status`", waivable=False)
+    fatal = now.fatal_to_groups(Goal.NODE)
+    if not fatal:
+        return passed(Check.QUORUM, "every group keeps its quorum with any one node away")
+    faults = [f"{group_name(group)} stops without {now.named(Goal.NODE, node)}" for group, node in fatal.items()]
+    if fatal.keys() <= LossAnalysis(picture, mended=True).fatal_to_groups(Goal.NODE).keys():
+        return failed(Check.QUORUM, faults, "a quorum needs three voters; without them clients wait during a restart")
+    return failed(Check.QUORUM, faults, "a voter does not work: see `dwctl raft status`", waivable=False)
+
+
+def survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, GoalStatus]]) -> PreflightResult:
+    now = LossAnalysis(picture)
+    fatal = {scheme: now.fatal_to_blocks(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
+    if lost := {scheme: node for scheme, node in fatal.items() if node is not None}:
+        faults = [f"blocks of {s.scheme} cannot be read without {now.named(Goal.NODE, n)}" for s, n in lost.items()]
+        return failed(Check.SURVIVAL, faults, "see `dwctl topology tree`; such reads fail while that node restarts")
+    if doubts := picture.stock.doubts():
+        return failed(Check.SURVIVAL, doubts, "wait for repair: `dwctl wait heal=done`")
+    if missed := [(aim, verdict) for aim, verdict in verdicts if verdict.state is not GoalState.KEPT]:
+        faults = [f"the goal of {aim.bucket} is {verdict.state}: {verdict.reason}" for aim, verdict in missed]
+        return failed(Check.SURVIVAL, faults, missed[0][1].remedy)
+    return passed(Check.SURVIVAL, "every block stays readable with any one node away, and every goal is kept")
+
+
+def jobs(live: Sequence[JobRow]) -> PreflightResult:
+    if found := [row for row in live if row.kind in UNINTERRUPTIBLE]:
+        faults = [f"{job_name(row.job)} ({row.kind}) is not over" for row in found]
+        return failed(Check.JOBS, faults, f"wait for it or cancel it: `dwctl job watch {job_name(found[0].job)}`")
+    return passed(Check.JOBS, "no job runs that must not be interrupted")
+
+
+def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
+    """`disks` are by node."""
+    faults, stuck = [], False
+    for node, own in disks.items():
+        for one in own:
+            wanted = max(int(one.total * (1 - FULL_CRITICAL)), DATA_FREE_BYTES_MIN if one.holds_log else 0)
+            if one.error:
+                faults.append(f"{node}: {one.path}: {one.error}")
+            elif one.free < wanted:
+                faults.append(f"{node}: {one.path} has {format_bytes(one.free)} free of {format_bytes(wanted)} needed")
+            stuck |= one.holds_log and (bool(one.error) or not one.free)
+    if faults:
+        return failed(Check.DISK, faults, "make room: `dwctl doctor` names the disks", waivable=not stuck)
+    least = min((one.free for own in disks.values() for one in own if one.holds_log), default=0)
+    return passed(Check.DISK, f"every disk has room; the fullest data directory has {format_bytes(least)} free")
+
+
+def certificates(credentials: Sequence[Credential]) -> PreflightResult:
+    """A node whose certificate has ended cannot come back from its restart."""
+    if late := [one for one in credentials if one.alarmed]:
+        faults = [f"that of {one.holder} is not renewed (left: {time_left(one.seconds_left)})" for one in late]
+        valid = all(one.seconds_left > 0 for one in late)
+        return failed(Check.CERTIFICATES, faults, "`dwctl doctor` says how to renew it", waivable=valid)
+    least = min((one.seconds_left for one in credentials), default=0)
+    return passed(Check.CERTIFICATES, f"the first one ends in {time_left(least)}")
+
+
+def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
+    """Takes the age of the oldest change that each policy has not saved. It is None before the first backup."""
+    if not unsaved_seconds:
+        return failed(Check.BACKUPS, ["the cluster has no backup policy"], "make one: `dwctl backup policy --help`")
+    stale = {name: age for name, age in unsaved_seconds.items() if age is None or age > BACKUP_SECONDS_MAX}
+    if stale:
+        faults = [
+            f"policy {name} has no backup" if age is None else f"policy {name} is {format_duration(age)} behind"
+            for name, age in stale.items()
+        ]
+        return failed(Check.BACKUPS, faults, f"take one: `dwctl backup run {min(stale)}`")
+    oldest = max(age or 0 for age in unsaved_seconds.values())
+    return passed(Check.BACKUPS, f"no policy is more than {format_duration(oldest)} behind")
+
+
+def error_budget(standings: Sequence[BudgetStatus]) -> PreflightResult:
+    """Drills do not count: an upgrade spends none of their budget."""
+    counting = [one for one in standings if one.objective.unit is not Unit.DRILLS and one.state is not State.NO_DATA]
+    if short := [one for one in counting if one.state is not State.OK]:
+        faults = [f"the budget of {one.objective.name} is {one.state}" for one in short]
+        return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {short[0].objective.name}`")
+    if not counting:
+        return passed(Check.ERROR_BUDGET, "nothing has been counted yet")
+    return passed(Check.ERROR_BUDGET, f"budget is left for {counted(len(counting), 'objective')}, and none burns")
+
+
+def check_waivers(waived: Collection[str]) -> None:
+    """Raises InvalidArgument for a name that is no check, and for a check that has no waiver."""
+    for name in waived:
+        if name not in WAIVABLE:
+            why = "cannot be waived" if name in tuple(Check) else "is no check"
+            hint = f"these can be waived: {', '.join(WAIVABLE)}"
+            raise InvalidArgument("upgrade.no_waiver", f"{name[:64]!r} {why}", hint=hint)
+
+
+def blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> list[PreflightResult]:
+    return [one for one in findings if not one.passed and not (one.waivable and one.check in waived)]
+
+
+def require_clear(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
+    """Returns waivers and the hints of passed checks as warnings. They hold no figure, for a plan's hash covers them.
+
+    Raises SafetyRefused upgrade.blocked, and as `check_waivers` does.
+    """
+    check_waivers(waived)
+    if found := blockers(findings, waived):
+        hints = [f"{one.check}: {one.hint}" + (f", or `--waive {one.check}`" if one.waivable else "") for one in found]
+        raise SafetyRefused(
+            "upgrade.blocked",
+            "the upgrade is blocked by " + "; ".join(f"{one.check} ({one.text})" for one in found),
+            hint="; ".join(hints),
+            checks=",".join(one.check for one in found),
+        )
+    waivers = (f"the check {name} is waived" for name in WAIVABLE if name in waived)
+    return (*waivers, *(one.hint for one in findings if one.passed and one.hint))

@@ -1,0 +1,116 @@
+"""Defines a snapshot of all daemons' status, and the conditions on it that an upgrade waits for."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.units import counted, first_few
+from dwd.cluster.decommission.core.facts import group_name
+from dwd.meta.core.control.rows import Liveness, NodeRow
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeSnapshot:
+    """One member of the cluster. If its daemon did not answer, only the row is known."""
+
+    row: NodeRow
+    release: str = ""
+    uptime_seconds: float = 0.0
+    memory_bytes: int = 0
+    leads: frozenset[GroupId] = frozenset()
+    applied: Mapping[GroupId, int] = field(default_factory=dict)
+    """The applied index of each healthy replica on the node."""
+    faults: tuple[str, ...] = ()
+    """A sentence for each device that should work and does not."""
+
+    @property
+    def name(self) -> str:
+        return self.row.name
+
+    @property
+    def answers(self) -> bool:
+        return bool(self.release)
+
+    @property
+    def is_down(self) -> bool:
+        """True only if the control group agrees. One late answer may just mean that the caller is busy."""
+        return not self.answers and self.row.liveness is Liveness.DOWN
+
+    @property
+    def leads_control(self) -> bool:
+        return CONTROL_GROUP in self.leads
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupSnapshot:
+    """A group as its leader reports it. `members` are node names."""
+
+    commit: int
+    members: frozenset[str]
+    learners: frozenset[str] = frozenset()
+    """The members that have no vote."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterSnapshot:
+    nodes: Mapping[str, NodeSnapshot]
+    """The nodes, keyed by name."""
+    groups: Mapping[GroupId, GroupSnapshot | None]
+    """A group is None where no leader answered."""
+    short: int | None
+    """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
+
+    def silent(self) -> list[str]:
+        return [one.name for one in self.nodes.values() if not one.answers]
+
+    def leaderless(self) -> str:
+        names = [group_name(group) for group, told in self.groups.items() if told is None]
+        return f"nobody leads {first_few(names)}" if names else ""
+
+    def commits(self) -> dict[GroupId, int]:
+        return {group: told.commit for group, told in self.groups.items() if told is not None}
+
+
+def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
+    """Returns why the node cannot serve as before, or an empty string.
+
+    `marks` are the commit indexes at some moment after its start. Under load it never reaches the current ones.
+    """
+    if not node.answers:
+        return f"{node.name} does not answer"
+    if node.faults:
+        return node.faults[0]
+    behind = [
+        group_name(group)
+        for group, told in snapshot.groups.items()
+        if told is not None and node.name in told.members and node.applied.get(group, -1) < marks.get(group, 0)
+    ]
+    return snapshot.leaderless() or (f"{node.name} is behind in {first_few(behind)}" if behind else "")
+
+
+def not_redundant(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
+    """Returns why repair is not done, or an empty string. Up to `allowed` blocks may be under-replicated."""
+    if snapshot.short is None:
+        return "not every shard has told how its blocks stand"
+    return f"repair is pending for {counted(snapshot.short - allowed, 'block')}" if snapshot.short > allowed else ""
+
+
+def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
+    """Returns which groups would lose their quorum without these nodes, or an empty string."""
+    stopped = []
+    for group, told in snapshot.groups.items():
+        voters = told.members - told.learners if told else frozenset[str]()
+        left = sum(name not in going and group in snapshot.nodes[name].applied for name in voters)
+        if voters and 2 * left <= len(voters):
+            stopped.append(group_name(group))
+    return f"{first_few(stopped)} would have no quorum" if stopped else ""
+
+
+def not_healthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ()) -> str:
+    """Returns why some node is unhealthy, or an empty string. Ignores the nodes in `apart`."""
+    if silent := [name for name in snapshot.silent() if name not in apart]:
+        return f"no answer from {first_few(silent)}"
+    faults = (not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
+    return next(filter(None, faults), "")

@@ -1,0 +1,127 @@
+"""Describes an upgrade's status and the possible next steps, for an operator who did not see it begin.
+
+`dwctl upgrade status`, `status`, `why`, `doctor` and the alerts all use this module, so they cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.ids import JobId, job_name
+from dwd.base.migrations import Description
+from dwd.base.releases import SERIES, Release, Series, skips_a_series
+from dwd.base.units import counted, first_few, format_time
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
+from dwd.meta.core.control.job_rows import JobRow, JobState
+
+_GO_ON = "dwctl upgrade resume"
+_GO_ON_OR_BACK = f"{_GO_ON}, or dwctl upgrade rollback"
+_FINALIZE = "dwctl upgrade finalize"
+
+
+class Waits(StrEnum):
+    """What an upgrade waits for."""
+
+    NOTHING = "nothing"
+    """It is over, or there is none."""
+    ITSELF = "itself"
+    """A job is working on it, or a timer will finalize it."""
+    OPERATOR = "operator"
+    """It has stopped partway, and needs an operator."""
+    FINALIZING = "finalizing"
+    """Every node has the new release, and nobody has decided to keep it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeStatus:
+    summary: str
+    waits: Waits
+    next: str = ""
+    since_unix_ms: int | None = None
+    """When it began waiting to be finalized. This is unknown if the nodes were switched by hand."""
+
+
+def job_of(live: Sequence[JobRow]) -> JobRow | None:
+    """Returns the job that works on an upgrade. A rollback takes over from a roll, so the newest counts."""
+    return max((row for row in live if row.kind in {ROLL, ROLLBACK, FINALIZE}), key=lambda row: row.job, default=None)
+
+
+def upgrade_status(
+    upgrade: Upgrade | None, job: JobRow | None, running: Collection[Release], finalized: Series
+) -> UpgradeStatus:
+    """Returns the status of the newest `upgrade`. `running` holds the nodes' releases, as far as they are known."""
+    if upgrade is not None and upgrade.is_open:
+        if upgrade.phase is Phase.UPGRADED and job is None and Release.parse(upgrade.source) in running:
+            summary = f"the upgrade to {upgrade.order.target} had reached every node, but some run {upgrade.source} now"
+            return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=_GO_ON_OR_BACK)
+        return _open(upgrade, job)
+    if job is not None:
+        paused = job.state is JobState.PAUSED
+        summary = f"{job_name(job.job)} ({job.kind}) is {job.state.name.lower()}"
+        return UpgradeStatus(summary=summary, waits=Waits.OPERATOR if paused else Waits.ITSELF, next=_GO_ON * paused)
+    releases = sorted(set(running))
+    if len(releases) > 1:
+        summary = f"the nodes run {first_few(releases)}, and no upgrade is under way"
+        return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=f"dwctl upgrade plan {releases[-1]}")
+    if releases and releases[0].series != finalized.name:
+        summary = f"the nodes run {releases[0]}, and the cluster is still finalised at {finalized.name}"
+        return UpgradeStatus(summary=summary, waits=Waits.FINALIZING, next=_FINALIZE)
+    runs = f"; the nodes run {releases[0]}" if releases else ""
+    return UpgradeStatus(summary=f"no upgrade is under way{runs}", waits=Waits.NOTHING)
+
+
+def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -> str:
+    """Says what a rollback of the newest upgrade would do, while the cluster has that active version."""
+    if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
+        return ""
+    if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
+        return f"closed: the upgrade skipped a series; only a backup from before brings {upgrade.source} back"
+    source = Release.parse(upgrade.source).series
+    earlier = next((one.version for one in SERIES if one.name == source), active)
+    applied = [one for one in migrations if earlier < one.version <= active]
+    if final := next((one for one in applied if one.irreversible), None):
+        return f"closed: {final} cannot be undone; only a backup from before brings {upgrade.source} back"
+    undoing = f"undoes {counted(len(applied), 'migration')}, and " if applied else ""
+    return f"open: a rollback {undoing}brings {upgrade.source} back with all objects written meanwhile"
+
+
+def _open(upgrade: Upgrade, job: JobRow | None) -> UpgradeStatus:
+    name, phase = f"the upgrade from {upgrade.source} to {upgrade.order.target}", upgrade.phase
+    if phase is Phase.STOPPED and job is None:
+        what = f"the rollback to {upgrade.source}" if upgrade.going_back else name
+        way_on = _GO_ON if upgrade.going_back else _GO_ON_OR_BACK
+        return UpgradeStatus(summary=f"{what} has stopped: {upgrade.reason}", waits=Waits.OPERATOR, next=way_on)
+    if phase is Phase.UPGRADED and job is None:
+        due = None if upgrade.auto_finalize_refusal else upgrade.finalize_unix_ms
+        outlook = f"will be finalised at {format_time(due)}" if due else _not_finalized(upgrade)
+        return UpgradeStatus(
+            summary=f"{name} has reached every node, and {outlook}",
+            waits=Waits.ITSELF if due else Waits.FINALIZING,
+            next=f"{_FINALIZE}, or dwctl upgrade rollback",
+            since_unix_ms=None if due else upgrade.phase_unix_ms,
+        )
+    doing, way_on = {
+        Phase.CANARY: (f"tries {upgrade.canary} first", _GO_ON_OR_BACK),
+        Phase.ROLLING: ("goes from node to node", _GO_ON_OR_BACK),
+        Phase.ROLLING_BACK: ("is being rolled back", _GO_ON),
+        Phase.FINALIZING: ("is being finalised", _GO_ON if job else _FINALIZE),
+    }.get(phase, ("is being taken up again", _GO_ON))
+    return _driven(name, doing, job, way_on)
+
+
+def _not_finalized(upgrade: Upgrade) -> str:
+    if upgrade.auto_finalize_refusal:
+        return f"cannot be finalised by itself: {upgrade.auto_finalize_refusal}"
+    if upgrade.auto_finalize_job:
+        return f"{job_name(JobId(upgrade.auto_finalize_job))} has ended without finalising it"
+    return "is not finalised"
+
+
+def _driven(name: str, doing: str, job: JobRow | None, way_on: str) -> UpgradeStatus:
+    if job is None:
+        return UpgradeStatus(summary=f"{name} {doing}, but no job works on it", waits=Waits.OPERATOR, next=way_on)
+    if job.state is JobState.PAUSED:
+        return UpgradeStatus(summary=f"{name} {doing}, and is paused", waits=Waits.OPERATOR, next=way_on)
+    return UpgradeStatus(summary=f"{name} {doing}", waits=Waits.ITSELF, next=f"dwctl job watch {job_name(job.job)}")

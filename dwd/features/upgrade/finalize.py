@@ -1,0 +1,212 @@
+"""The job "upgrade.finalize" raises the active version to that of the running release, and runs its migrations.
+
+    rehearse on copies        left out by force, and where no rows change; if it fails, the cluster is as before
+    raise the active version  from here on the earlier release cannot run the cluster
+    migrate rows              at the pace of the argument `rows_per_second`
+
+It also finalises nodes whose binaries were changed by hand, and then puts that upgrade on record for a rollback.
+After a failure or a cancel the cluster serves as it stands, and another job of this kind goes on from there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.ids import CONTROL_GROUP, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.migrations import Description, checksum_changed
+from dwd.base.numbers import parse_number
+from dwd.base.releases import THIS, series_at
+from dwd.base.units import format_duration
+from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.arguments import bad_arguments
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec
+from dwd.features.upgrade.migrations.engine import LOOK_SECONDS, MigrationEngine, estimate
+from dwd.features.upgrade.migrations.status import MigrationStatus, State
+from dwd.features.upgrade.migrations.walker import ROWS_PER_SECOND
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.core.migrations import commands
+from dwd.meta.core.versions import AUTOMATIC
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+REHEARSE, RAISE, WALK = "rehearse on copies", "raise the active version", "migrate rows"
+NO_CANARY = "none, for the nodes were switched by hand"
+PACE = "rows_per_second"
+PACES = range(10, 1_000_001)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    version: int
+    number: int
+    """Of the upgrade. It is 0 where none is open."""
+
+
+class FinalizeKind:
+    name = FINALIZE
+
+    def __init__(self, parts: UpgradeContext, engine: MigrationEngine) -> None:
+        self._parts, self._book, self._engine = parts, parts.book, engine
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        pace, target = _pace_of(arguments), self._engine.newest
+        upgrade = await self._open_upgrade()
+        if other := next((row for row in self._parts.meta.view.live_jobs() if row.kind == FINALIZE), None):
+            raise _under_way(other.job)
+        active = await self._require_ready()
+        lowest = min(ledger.version for ledger in (await self._engine.ledgers()).values())
+        pending = await self._unfinished()
+        if upgrade is None and lowest == target and not pending:
+            message = f"the cluster is finalised at release {series_at(target).name} already"
+            raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
+        offline = [one for one in self._engine.offline if active < one.version <= target]
+        migrations = [*(one.description for one in pending), *offline]
+        rows = sum(one.rows_left for one in pending)
+        final = [f"{one}: {one.irreversible}" for one in migrations if one.irreversible]
+        if series_at(active).name not in {series_at(target).name, series_at(target).follows}:
+            final.append(f"the upgrade from {series_at(active).name} skips a series")
+        return JobPlan(
+            steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
+            lines=(
+                f"raise the active version to {target}, that of release {series_at(target).name}",
+                *map(_line, migrations),
+                "earlier daemons can then neither start nor join",
+                *(() if final else ("a rollback can still take this back",)),
+            ),
+            warnings=(
+                *(f"no rollback after this: {reason}" for reason in final),
+                *(("forced: the migrations are not rehearsed first",) if force and rows else ()),
+            ),
+            estimates=(f"{rows:,} rows, about {format_duration(estimate(rows, pace))}",) if rows else (),
+            total=rows,
+            unit="rows" if rows else "",
+            details=to_json(Details(version=target, number=upgrade.number if upgrade else 0)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        details, pace = from_json(Details, job.plan.details), _pace_of(job.arguments)
+        if details.version != self._engine.newest:
+            raise Conflict("job.plan_changed", "a node has changed its release since the plan", hint="look at it anew")
+        if job.step_name == REHEARSE:
+            if faults := (await self._engine.rehearse(job, rows_per_second=pace)).faults:
+                hint = "the rehearsal has changed nothing; `dwctl upgrade migrations --dry-run` lists all faults"
+                raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
+            return
+        active, own = await self._await_automatic_versions(job), await self._parts.live_job(job.id)
+        by = own.asked_by if own else ""
+        await self._claim(job, details.number)
+        if not details.number and active < details.version:
+            await self._record(job, series_at(active).name, by)
+        try:
+            if job.step_name == RAISE:
+                await self._engine.activate(job, by=by)
+            else:
+                await self._engine.walk(job, by=by, rows_per_second=pace)
+        except DwError as error:
+            if not error.retryable and error.code != FENCED:
+                await self._keep(job, Phase.FINALIZING, error.message)
+            raise
+
+    async def verify(self, job: RunningJob) -> None:
+        if unfinished := await self._unfinished():
+            message = f"{unfinished[0].description} is not finished in every group"
+            raise Conflict(commands.UNFINISHED, message, hint="`dwctl upgrade finalize` goes on with it")
+        await self._keep(job, Phase.FINALIZED)
+        version = self._engine.newest
+        job.conclude(f"the cluster is finalised at release {series_at(version).name}, with the version {version}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
+
+    async def _open_upgrade(self) -> Upgrade | None:
+        upgrade = await self._book.newest()
+        if upgrade is None or not upgrade.is_open:
+            return None
+        _require_upgraded(upgrade)
+        return upgrade
+
+    async def _require_ready(self) -> int:
+        """Returns control's version. Once that is raised, a node that is down keeps nothing waiting."""
+        active = (await self._engine.ledger(CONTROL_GROUP)).version
+        if active < self._engine.newest:
+            await self._engine.require_ready()
+        return active
+
+    async def _await_automatic_versions(self, job: RunningJob) -> int:
+        """Returns control's version. On the data of 0.1 it is still rising by itself, and cannot record an upgrade."""
+        while (active := await self._require_ready()) < AUTOMATIC:
+            await job.report(blocker=f"the active version is {active}, and first rises to {AUTOMATIC} by itself")
+            await job.wait(LOOK_SECONDS)
+        return active
+
+    async def _unfinished(self) -> list[MigrationStatus]:
+        standings = [one for one in await self._engine.survey() if one.state is not State.APPLIED]
+        if changed := next((one for one in standings if one.state is State.CHANGED), None):
+            raise checksum_changed(str(changed.description), "the ledger of a group")
+        return standings
+
+    async def _claim(self, job: RunningJob, number: int) -> None:
+        """Makes the upgrade this job's. From then on no rollback begins until the job is over."""
+        rolls = [row.job for row in self._parts.meta.view.live_jobs() if row.kind == ROLL]
+        if rolls and not number and job.step_name == RAISE:
+            message = f"job {job_name(rolls[0])} is about to open an upgrade"
+            raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
+        seen = await self._open_upgrade()
+        if seen is not None and seen.job == job.id:
+            return
+        if (seen.number if seen else 0) != number:
+            raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
+        if seen is None:
+            return
+        if seen.phase is Phase.FINALIZING and await self._parts.live_job(seen.job):
+            raise _under_way(seen.job)
+
+        def change(old: Upgrade) -> Upgrade:
+            _require_upgraded(old)
+            require_held_by(old, seen.job)
+            return replace(old, phase=Phase.FINALIZING, job=job.id, reason="")
+
+        await self._book.change(number, change, fence=job.fence)
+
+    async def _record(self, job: RunningJob, series: str, by: str) -> None:
+        """Opens the upgrade that was made by hand from that series, before the version rises."""
+        order = UpgradeSpec(target=str(THIS), method=self._parts.method)
+        source = await self._parts.last_release(series, order.method)
+        made = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
+        await self._book.open(job, made)
+
+    async def _keep(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
+        """Changes the upgrade if this job holds it."""
+
+        def change(old: Upgrade) -> Upgrade:
+            held = old.job == job.id and old.phase is Phase.FINALIZING
+            return replace(old, phase=phase, reason=reason[:REASON_CHARACTERS_MAX]) if held else old
+
+        if (upgrade := await self._book.newest()) is not None:
+            await self._book.change(upgrade.number, change, fence=job.fence)
+
+
+def _pace_of(arguments: Mapping[str, str]) -> int:
+    pace = parse_number(arguments.get(PACE, str(ROWS_PER_SECOND)))
+    if set(arguments) - {PACE} or pace is None or pace not in PACES:
+        raise bad_arguments(f"finalising takes only {PACE}", f"give {PACES[0]} to {PACES[-1]}")
+    return pace
+
+
+def _line(migration: Description) -> str:
+    return f"{migration}: {migration.kind.value}, of {', '.join(migration.scopes)}"
+
+
+def _require_upgraded(upgrade: Upgrade) -> None:
+    if upgrade.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
+        message = (
+            f"the upgrade to {upgrade.order.target} has not reached every node: its phase is {upgrade.phase.value!r}"
+        )
+        raise Conflict("upgrade.not_upgraded", message, hint="see `dwctl upgrade status`")
+
+
+def _under_way(job: int) -> Conflict:
+    return Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=f"`dwctl job watch {job_name(job)}`")

@@ -1,0 +1,95 @@
+"""Changes the binary of a node by a program of the operator's, which the node that runs the job calls:
+
+    HOOK NODE RELEASE HOST
+
+It ends with 0 once the switch will happen whoever dies, and with 75 to be called again. Anything else fails the node.
+It has to do nothing where the node runs that release already. No word holds a blank or begins with a dash.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import signal
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import structlog
+
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.releases import Release
+from dwd.base.units import KIB
+from dwd.meta.core.control.rows import NodeRow
+from dwd.runtime.processes import ended
+
+RUN_SECONDS = 300.0
+_PASSED_ON = ("PATH", "HOME", "LANG", "USER")
+"""The daemon's other variables may hold secrets, and its socket to systemd is its own."""
+_PLAIN = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
+"""A node chooses its own name and address. A hook may pass them to ssh, which reads options and runs a shell."""
+
+_log = structlog.get_logger("dwd.upgrade")
+
+
+class HookSwitcher:
+    """Implements `dwd.features.upgrade.ports.Switcher`."""
+
+    def __init__(self, program: Path, *, seconds: float = RUN_SECONDS) -> None:
+        self._program, self._seconds = program, seconds
+
+    def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> None:
+        """Any order will do."""
+
+    async def look(self, node: NodeRow) -> None:
+        """Only the daemon can tell what it runs."""
+
+    async def examine(self, node: NodeRow, release: Release) -> None:
+        """The release is not there before the hook installs it."""
+
+    async def switch(self, node: NodeRow, release: Release) -> None:
+        """What the program prints goes to this node's log only, for every operator may read the reason of a failure."""
+        host = node.addresses.grpc.rpartition(":")[0].strip("[]")
+        if not (_PLAIN.fullmatch(node.name) and _PLAIN.fullmatch(host)):
+            hint = "use letters, digits and `._:%-`, or switch that node by hand"
+            raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to give to a hook", hint=hint)
+        try:
+            code, said = await self._run(str(self._program), node.name, str(release), host)
+        except TimeoutError:
+            raise _failed(f"did not end within {self._seconds:g} s") from None
+        except OSError as error:
+            raise _failed(f"cannot be run: {error.strerror}") from None
+        _log.info("the hook has ended", node=node.name, release=str(release), code=code, said=said)
+        if code == os.EX_TEMPFAIL:
+            raise Unavailable("upgrade.hook_busy", "the hook wants to be called again")
+        if code:
+            raise _failed(f"ended with {code}")
+
+    async def _run(self, *words: str) -> tuple[int, str]:
+        """Returns the exit code and the end of the output.
+
+        A runner that stops leaves the program running: it may be what stops this daemon, and has yet to start it.
+        """
+        environment = {name: os.environ[name] for name in _PASSED_ON if name in os.environ}
+        with tempfile.TemporaryFile() as out:
+            # The loop's own way would fork the daemon, with gRPC's threads at work.
+            child = subprocess.Popen(  # noqa: ASYNC220, S603 - dwd.toml names the program, and no shell reads the words
+                words, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True
+            )
+            try:
+                async with asyncio.timeout(self._seconds):
+                    code = await ended(child)
+            except TimeoutError:
+                with suppress(ProcessLookupError):
+                    os.killpg(child.pid, signal.SIGKILL)
+                await ended(child)
+                raise
+            out.seek(max(0, out.tell() - KIB))
+            return code, out.read(KIB).decode(errors="replace").strip()
+
+
+def _failed(how: str) -> Conflict:
+    return Conflict("upgrade.hook_failed", f"the hook {how}", hint="the log of the node that ran the job says more")

@@ -1,0 +1,143 @@
+"""Calls the API server of Kubernetes from inside a pod, as the pod's service account.
+
+The token is read for each call, because the kubelet replaces it. No connection is kept between calls.
+
+Source: kubernetes.io, "Accessing the Kubernetes API from a Pod" and "Kubernetes API Concepts".
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import ssl
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+import aiohttp
+from yarl import URL
+
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
+from dwd.net.http.egress import HTTP_FAILURES, failure_of
+from dwd.net.http.tls import client_context
+
+CALL_SECONDS = 10.0
+ANSWER_BYTES_MAX = 4 << 20
+"""Above the largest object that Kubernetes stores."""
+REASON_CHARACTERS_MAX = 400
+FIELD_MANAGER = "dwd"
+
+
+class PodApi:
+    """Is the real `ApiServer`."""
+
+    def __init__(self, account_dir: Path, env: Mapping[str, str]) -> None:
+        self._account_dir = account_dir
+        self._host = env.get("KUBERNETES_SERVICE_HOST", "")
+        self._port = env.get("KUBERNETES_SERVICE_PORT", "443")
+
+    async def get(self, resource: Resource, name: str) -> Document:
+        return await self._call("GET", resource, name, None)
+
+    async def patch(self, resource: Resource, name: str, changes: Document) -> Document:
+        return await self._call("PATCH", resource, name, changes)
+
+    async def delete(self, resource: Resource, name: str, *, uid: str) -> None:
+        await self._call("DELETE", resource, name, {"preconditions": {"uid": uid}})
+
+    async def _call(self, method: str, resource: Resource, name: str, body: Document | None) -> Document:
+        token, namespace, tls = await asyncio.to_thread(self._account)
+        patching = method == "PATCH"
+        headers = {
+            "Authorization": f"Bearer {token}",
+            "Content-Type": "application/strategic-merge-patch+json" if patching else "application/json",
+            "Accept-Encoding": "identity",
+        }
+        try:
+            url = URL.build(scheme="https", host=self._host, port=int(self._port), path=resource.path(namespace, name))
+            async with (
+                asyncio.timeout(CALL_SECONDS),
+                aiohttp.ClientSession(headers=headers, auto_decompress=False) as session,
+                session.request(
+                    method,
+                    url.with_query(fieldManager=FIELD_MANAGER) if patching else url,
+                    data=None if body is None else json.dumps(body).encode(),
+                    ssl=tls,
+                    allow_redirects=False,
+                ) as answer,
+            ):
+                status, document = answer.status, await _document_of(answer)
+        except HTTP_FAILURES as error:
+            # The cause is dropped: aiohttp's errors hold the headers, and so the token.
+            raise _unreachable(failure_of(error, CALL_SECONDS)) from None
+        if status >= 300:
+            raise _refusal(status, resource, name, document)
+        if not _is_result(document, method, name):
+            raise _unreachable("its answer cannot be read")
+        return document
+
+    def _account(self) -> tuple[str, str, ssl.SSLContext]:
+        hint = "[kubernetes] is for pods of the Helm chart, which mount the token of their service account"
+        if not self._host:
+            raise InvalidArgument("kubernetes.no_pod", "KUBERNETES_SERVICE_HOST is not set", hint=hint)
+        try:
+            token, namespace = ((self._account_dir / name).read_text().strip() for name in ("token", "namespace"))
+            return token, namespace, client_context((self._account_dir / "ca.crt").read_bytes())
+        except (OSError, ValueError) as error:
+            raise InvalidArgument(
+                "kubernetes.no_pod", f"{self._account_dir} holds no service account", hint=hint
+            ) from error
+
+
+async def _document_of(answer: aiohttp.ClientResponse) -> Document:
+    """Returns nothing where the answer is too long or no JSON object, as from a proxy on the way."""
+    content = bytearray()
+    async for piece in answer.content.iter_any():
+        content += piece
+        if len(content) > ANSWER_BYTES_MAX:
+            return {}
+    with suppress(ValueError, RecursionError):
+        if isinstance(document := json.loads(content), dict):
+            return document
+    return {}
+
+
+def _is_result(document: Document, method: str, name: str) -> bool:
+    """A call that succeeds returns the object. A deletion may return a Status instead."""
+    match document:
+        case {"kind": "Status", "status": "Success"}:
+            return method == "DELETE"
+        case {"metadata": {"name": str(named)}}:
+            return named == name
+        case _:
+            return False
+
+
+def _unreachable(why: str) -> Unavailable:
+    return Unavailable(
+        "kubernetes.unreachable",
+        f"the API server of Kubernetes is out of reach: {why}",
+        hint="see that network policies let the pods call it",
+    )
+
+
+def _refusal(status: int, resource: Resource, name: str, answer: Document) -> DwError:
+    if answer.get("kind") != "Status":  # a proxy's 404 does not say that the object is gone
+        return _unreachable(f"it answers with status {status}, and not as an API server does")
+    what = f"{resource.kind} {name}"
+    # The API server may quote a patch that it refuses.
+    told = answer.get("reason" if resource is Resource.SECRET else "message", status)
+    message = f"Kubernetes refuses the call for {what}: {str(told)[:REASON_CHARACTERS_MAX]}"
+    match status:
+        case 404:
+            return NotFound("kubernetes.not_found", f"Kubernetes has no {what}", hint="`helm upgrade` makes it anew")
+        case 409:
+            return Conflict("kubernetes.changed", f"{what} has changed meanwhile", hint="try again")
+        case 403:
+            hint = "change `replicas` with helm, not with kubectl; upgrades need the value upgrades.managed"
+            return PermissionDenied("kubernetes.forbidden", message, hint=hint)
+        case 400 | 422:
+            return InvalidArgument("kubernetes.refused", message, hint="see the admission policies of the namespace")
+        case _:  # also 401: the kubelet replaces a token that has run out
+            return _unreachable(f"it answers with status {status}")

@@ -1,0 +1,100 @@
+"""Checks whether a release could run in a pod, through an ephemeral container beside the daemon.
+
+That container has the daemon's mounts, variables and rights. It runs `dwd pod examine`, and answers in its termination
+message. The machine has pulled the image by then, which shortens the switch.
+
+Hazard: Kubernetes never removes an ephemeral container. It goes with its pod, so their number is bounded here.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import Corrupt, NotFound, SafetyRefused
+from dwd.base.installation import Fitness
+from dwd.base.json_form import from_json, to_json
+from dwd.features.upgrade.kubernetes.core.objects import Document, daemon_of, named, unix_ms_of
+
+PREFIX = "examine-"
+CONFIG = "/etc/dwd/dwd.toml"
+REPORT = "/dev/termination-log"
+FRESH_SECONDS = 60
+EXAMINATIONS_MAX = 10
+REPORT_BYTES_MAX = 1_000
+"""The kubelet shares 12 KiB of termination messages among all containers of a pod, and cuts what is longer."""
+FAULT_CHARACTERS_MAX = 200
+_NO_IMAGE = frozenset({"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
+
+
+def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
+    """Returns the container whose result is valid: one that has not exited, or exited a moment ago.
+
+    If no more containers may be added to the pod, the last result is used regardless of its age.
+    """
+    examiners = _examiners(pod)
+    last = next((one["name"] for one in reversed(examiners) if one["image"] == image), None)
+    if last is None:
+        return None
+    ended = _state(pod, last).get("terminated", {}).get("finishedAt")
+    stale = ended and now_unix_ms - unix_ms_of(ended) > FRESH_SECONDS * 1000
+    return None if stale and len(examiners) < EXAMINATIONS_MAX else str(last)
+
+
+def addition(pod: Document, image: str) -> Document:
+    """Returns the patch that adds an ephemeral container. Raises SafetyRefused if the pod has too many."""
+    metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_examiners(pod))
+    if count >= EXAMINATIONS_MAX:
+        raise SafetyRefused(
+            "kubernetes.examined_often",
+            f"pod {metadata['name']} has examined {count} images, and has room for no more",
+            hint=f"`kubectl delete pod {metadata['name']}` replaces it",
+        )
+    container: Document = {
+        "name": f"{PREFIX}{count + 1}",
+        "image": image,
+        "command": ["dwd", "pod", "examine", "--config", CONFIG, "--report", REPORT],
+        "terminationMessagePolicy": "FallbackToLogsOnError",
+        **{key: daemon[key] for key in ("env", "volumeMounts", "securityContext", "imagePullPolicy") if key in daemon},
+    }
+    return {"metadata": {"resourceVersion": metadata["resourceVersion"]}, "spec": {"ephemeralContainers": [container]}}
+
+
+def answer(pod: Document, container: str, image: str) -> Fitness | None:
+    """Returns None until the container has ended. Raises NotFound without the image, Corrupt without a report."""
+    state, name = _state(pod, container), pod["metadata"]["name"]
+    if (reason := state.get("waiting", {}).get("reason")) in _NO_IMAGE:
+        raise NotFound(
+            "kubernetes.no_image",
+            f"the machine of {name} cannot pull {image}: {reason}",
+            hint=f"push the image; `kubectl describe pod {name}` says more",
+        )
+    if "terminated" not in state:
+        return None
+    try:
+        return from_json(Fitness, state["terminated"].get("message", "").encode())
+    except Corrupt:
+        raise Corrupt(
+            "kubernetes.no_report",
+            f"{image} ended with code {state['terminated'].get('exitCode')} in {name}, and gave no report",
+            hint=f"see `kubectl logs {name} -c {container}`",
+        ) from None
+
+
+def report(fitness: Fitness) -> bytes:
+    """Returns what `answer` reads. Faults that do not fit are counted instead."""
+    faults = [fault.encode("ascii", "replace").decode()[:FAULT_CHARACTERS_MAX] for fault in fitness.faults]
+    shown, rest = len(faults), list[str]()
+    while len(text := to_json(replace(fitness, faults=(*faults[:shown], *rest)))) > REPORT_BYTES_MAX and shown:
+        shown -= 1
+        rest = [f"it has {len(faults) - shown} more faults"]
+    return text
+
+
+def _examiners(pod: Document) -> list[Document]:
+    found = [one for one in pod["spec"].get("ephemeralContainers", ()) if one["name"].startswith(PREFIX)]
+    return sorted(found, key=lambda one: (len(one["name"]), one["name"]))  # a merge patch does not keep their order
+
+
+def _state(pod: Document, container: str) -> Document:
+    status = named(pod.get("status", {}).get("ephemeralContainerStatuses", ()), container) or {}
+    return dict(status.get("state", {}))

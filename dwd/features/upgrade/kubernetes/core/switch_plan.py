@@ -1,0 +1,86 @@
+"""Plans the change to a StatefulSet that switches the release of exactly one pod.
+
+An upgrade lowers the partition by one ordinal at a time. A pod below it keeps its release, even if it is evicted. A
+partition cannot roll back one pod in the middle, and a broken pod must be rolled back first. So a rollback uses the
+strategy OnDelete, and its last step restores the rolling strategy (ADR 0171).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import NotFound, SafetyRefused
+from dwd.base.installation import Installation
+from dwd.base.releases import Release
+from dwd.features.upgrade.kubernetes.core.objects import DAEMON, PREPARE, Document, Pod, StatefulSet
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Switch:
+    changes: Document | None
+    """The patch for the StatefulSet, or None if it needs no change."""
+    delete: Pod | None
+    """The pod to delete once the controller has seen the patch."""
+
+
+def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: Release) -> Switch:
+    """`pods` are those that exist, by ordinal. Raises NotFound, and SafetyRefused where other pods would change too."""
+    if ordinal >= found.replicas:
+        raise NotFound(
+            "kubernetes.scaled_away",
+            f"the StatefulSet has {found.replicas} replicas, so {found.name}-{ordinal} has no pod",
+            hint=f"raise `replicas`, or say `dwctl node remove {found.name}-{ordinal}`",
+        )
+    others = sorted(number for number, pod in pods.items() if number != ordinal and pod.release != release)
+    own = pods.get(ordinal)
+    going_back = found.partition is None and release == found.release
+    if going_back or release < max((found.release, *(pod.release for pod in pods.values()))):
+        stale = own if own is not None and own.release != release and not own.ending else None
+        return Switch(changes=_changes(found, release, None if others else 0), delete=stale)
+    if others and others[-1] > ordinal:
+        raise SafetyRefused(
+            "kubernetes.out_of_order",
+            f"{found.name}-{others[-1]} would be replaced together with {found.name}-{ordinal}",
+            hint="pods are upgraded from the highest ordinal down; lower `replicas` past those that are no nodes",
+        )
+    partition = min(ordinal, found.partition or 0) if found.release == release else ordinal
+    return Switch(changes=_changes(found, release, partition), delete=None)
+
+
+def installation(found: StatefulSet, pod: Pod, ordinal: int) -> Installation:
+    """A pod that the controller is about to replace counts as switched, and as not running yet.
+
+    Each switch makes a new pod, so the pod's age and its restarts tell of the time since the last one.
+    """
+    replaced = pod.ending if found.partition is None else ordinal >= found.partition
+    if replaced and pod.release != found.release:
+        return Installation(
+            active=found.release, installed=(found.release,), running=False, switched_unix_ms=pod.created_unix_ms
+        )
+    return Installation(
+        active=pod.release,
+        installed=(pod.release,),
+        running=pod.running and not pod.ending,
+        ready=pod.ready and not pod.ending,
+        crashes=pod.restarts,
+        switched_unix_ms=pod.created_unix_ms,
+    )
+
+
+def _changes(found: StatefulSet, release: Release, partition: int | None) -> Document | None:
+    if (found.release, found.partition) == (release, partition):
+        return None
+    image = found.image(release)
+    containers = {
+        "initContainers": [{"name": PREPARE, "image": image}],
+        "containers": [{"name": DAEMON, "image": image}],
+    }
+    if partition is None:
+        strategy: Document = {"type": "OnDelete", "rollingUpdate": None}
+    else:
+        strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": partition}}
+    return {
+        "metadata": {"resourceVersion": found.resource_version},
+        "spec": {"updateStrategy": strategy, "template": {"spec": containers}},
+    }

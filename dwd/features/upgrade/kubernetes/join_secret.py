@@ -1,0 +1,88 @@
+"""Manages the Secret `<StatefulSet>-lobby`, through which pods join the cluster (ADR 0170).
+
+    cluster      the id of the cluster, once there is one
+    pod.<name>   empty while that pod asks to join, then its token; the pod removes the key when it has joined
+
+Invariant: the id is written once, by compare-and-swap, before the founder's daemon first runs. So a first pod that has
+lost its volume joins like any other, and founds no second cluster behind the same Service.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from dwd.base.errors import Busy, Conflict, SafetyRefused
+from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
+from dwd.features.upgrade.kubernetes.ports import ApiServer
+
+CLAIMS_MAX = 20
+_CLUSTER = "cluster"
+_POD = "pod."
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JoinState:
+    """The content of the join Secret."""
+
+    resource_version: str
+    cluster: str
+    tokens: Mapping[str, str] = field(repr=False)
+
+    @property
+    def asking(self) -> tuple[str, ...]:
+        return tuple(sorted(pod for pod, token in self.tokens.items() if not token))
+
+
+class JoinSecret:
+    """Reads and updates the join Secret. Raises whatever `ApiServer` raises."""
+
+    def __init__(self, api: ApiServer, stateful_set: str) -> None:
+        self._api = api
+        self.name = f"{stateful_set}-lobby"
+
+    async def read(self) -> JoinState:
+        secret = await self._api.get(Resource.SECRET, self.name)
+        data = {
+            key: base64.b64decode(text or "").decode(errors="replace") for key, text in secret.get("data", {}).items()
+        }
+        return JoinState(
+            resource_version=secret["metadata"]["resourceVersion"],
+            cluster=data.get(_CLUSTER, ""),
+            tokens={key.removeprefix(_POD): token for key, token in data.items() if key.startswith(_POD)},
+        )
+
+    async def claim(self, cluster: str) -> JoinState:
+        """Writes the cluster's id, unless it is already set. Raises SafetyRefused if a different id is set."""
+        seen = await self.read()
+        for _ in range(CLAIMS_MAX):
+            if seen.cluster:
+                break
+            unchanged = {"metadata": {"resourceVersion": seen.resource_version}}
+            with suppress(Conflict):  # a pod has asked for a token meanwhile
+                await self._api.patch(Resource.SECRET, self.name, secret_patch({_CLUSTER: cluster}) | unchanged)
+            seen = await self.read()
+        if not seen.cluster:
+            raise Busy("kubernetes.lobby_busy", f"the Secret {self.name} keeps changing", hint="try again")
+        if seen.cluster != cluster:
+            raise SafetyRefused(
+                "kubernetes.other_cluster",
+                f"this volume belongs to cluster {cluster}, but the Secret {self.name} names cluster {seen.cluster}",
+                hint="delete the volume claims of the cluster that you do not want, and correct the Secret",
+            )
+        return seen
+
+    async def ask(self, pod: str) -> None:
+        await self.hand(pod, "")
+
+    async def hand(self, pod: str, token: str) -> None:
+        await self._api.patch(Resource.SECRET, self.name, secret_patch({_POD + pod: token}))
+
+    async def leave(self, pod: str) -> None:
+        await self._api.patch(Resource.SECRET, self.name, {"data": {_POD + pod: None}})
+
+
+def secret_patch(values: Mapping[str, str]) -> Document:
+    return {"data": {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}}

@@ -1,0 +1,46 @@
+"""Issues join tokens to the pods that request one in the join Secret."""
+
+from __future__ import annotations
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.joins import create_token
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.recording.ports import AuditLog
+from dwd.features.upgrade.kubernetes.join_secret import JoinSecret
+from dwd.runtime.worker import Progress
+
+TOKEN_MINUTES = 5
+
+
+class JoinTokenIssuer:
+    """A worker that polls only on the control group's leader, so the API server's load is the same for any cluster."""
+
+    name = "kubernetes.usher"
+    idle_seconds = 5.0
+
+    def __init__(self, context: AdminContext, lobby: JoinSecret, trail: AuditLog) -> None:
+        self._context = context
+        self._lobby = lobby
+        self._trail = trail
+
+    async def work(self) -> Progress:
+        if not self._context.meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        notices = await self._lobby.claim(self._context.cluster)  # the Secret may have been recreated
+        if not notices.asking:
+            return Progress.IDLE
+        pod = notices.asking[0]
+        made = await create_token(self._context, minutes=TOKEN_MINUTES)
+        self._trail.note(
+            AuditEvent(
+                at_ms=self._context.clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action="kubernetes:InvitePod",
+                target=pod,
+                detail=f"join token {made.token_id}",
+            )
+        )
+        await self._lobby.hand(pod, made.token)
+        return Progress.BUSY

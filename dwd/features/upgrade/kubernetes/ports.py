@@ -1,0 +1,24 @@
+"""What dwd needs of the API server of Kubernetes."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
+
+
+class ApiServer(Protocol):
+    """Every call names one object, so that the chart can grant rights by name. Every call has a deadline.
+
+    Raises NotFound, Conflict (the object has changed), PermissionDenied, InvalidArgument and Unavailable.
+    """
+
+    async def get(self, resource: Resource, name: str) -> Document: ...
+
+    async def patch(self, resource: Resource, name: str, changes: Document) -> Document:
+        """Applies a strategic merge patch. One that names a `resourceVersion` applies only to that version."""
+        ...
+
+    async def delete(self, resource: Resource, name: str, *, uid: str) -> None:
+        """Leaves alone a later object of the same name."""
+        ...

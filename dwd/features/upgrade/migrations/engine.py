@@ -1,0 +1,295 @@
+"""Lists, rehearses and runs the migrations of all groups, forward and backward.
+
+Invariants:
+* each migration is applied once and in order, as every group sees to that itself (`dwd.meta.core.migrations`);
+* control changes its version first in both directions, as features look there and the other groups follow it;
+* the way back ends only when no replica and no log holds anything of a later version.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused, WrongShard
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
+from dwd.base.migrations import Description, Scope, checksum_changed
+from dwd.features.upgrade.migrations.ports import (
+    CALL_SECONDS,
+    LONG_SECONDS,
+    MigratingMeta,
+    MigratingNodes,
+    NodeVersions,
+)
+from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, concerns, migration_status
+from dwd.features.upgrade.migrations.walker import ROWS_PER_SECOND, Walked, Walker
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.core.migrations import commands
+from dwd.meta.core.migrations.backfill import LOOKS_A_ROW
+from dwd.meta.core.migrations.commands import CountRows, GetLedger, Ledger
+from dwd.meta.core.migrations.migration import Migration
+from dwd.meta.core.versions import KNOWN, Versions
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.store.dry_run import DryRunResult
+from dwd.meta.workers.version import VERSION_MAX
+from dwd.runtime.concurrency import for_each_concurrent
+
+LOOK_SECONDS = 0.5
+SURVEYS_MAX = 5
+ASKED_AT_ONCE = 32
+
+
+class MigrationEngine:
+    """It holds no state. Its coroutines raise what asking and proposing raise.
+
+    `offline` are the migrations that each node runs by itself once their version is active.
+    """
+
+    def __init__(
+        self,
+        *,
+        meta: MigratingMeta,
+        nodes: MigratingNodes,
+        clock: Clock,
+        offline: Sequence[Description] = (),
+        known: Versions = KNOWN,
+    ) -> None:
+        self._meta, self._nodes, self._clock, self._known = meta, nodes, clock, known
+        self.offline = tuple(offline)
+        self.newest = known.newest
+
+    async def ledger(self, group: GroupId) -> Ledger:
+        """Daemons of release 1.0 know no ledger, so nobody is asked while there is one: no group has a ledger then."""
+        active, nodes = self._meta.version(CONTROL_GROUP), self._meta.view.topology().nodes
+        if active < commands.VERSION and any(row.version_newest < commands.VERSION for row in nodes):
+            return Ledger(version=active, index=LogIndex(0), rows=())
+        return await self._ask(group)
+
+    async def ledgers(self) -> dict[GroupId, Ledger]:
+        """Returns the ledger of every group."""
+        for _ in range(SURVEYS_MAX):
+            with suppress(WrongShard):
+                return {group: await self.ledger(group) for group in self._groups(await self._topology())}
+        raise Unavailable("migration.shards_change", "a shard is being split or merged", hint="try again in a moment")
+
+    async def survey(self) -> list[MigrationStatus]:
+        """Returns how far each migration of groups is that this binary knows."""
+        ledgers = await self.ledgers()
+        return [
+            migration_status(one.description, ledgers, await self._sizes(one, ledgers))
+            for one in self._known.migrations
+        ]
+
+    async def rehearse(self, job: RunningJob | None = None, *, rows_per_second: int = ROWS_PER_SECOND) -> DryRun:
+        """Runs what is pending on a copy of each group, at a follower where it can. Nothing changes."""
+        ledgers, groups = await self.ledgers(), set[GroupId]()
+        for migration in self._known.migrations:
+            groups.update(group for group, size in (await self._sizes(migration, ledgers)).items() if size)
+        told = await self._told(await self._topology()) if groups else {}
+        outcomes = dict[GroupId, DryRunResult]()
+        for group in sorted(groups):
+            if job is not None:
+                await job.report()
+            outcomes[group] = await self._rehearse(group, told)
+        rows, seconds = sum(one.rows for one in outcomes.values()), sum(one.seconds for one in outcomes.values())
+        return DryRun(
+            groups=len(groups),
+            rows=rows,
+            seconds=seconds,
+            estimated_seconds=max(seconds, estimate(rows, rows_per_second)),
+            faults=tuple(f"in group {group}, {one.fault}" for group, one in outcomes.items() if one.fault),
+        )
+
+    async def require_ready(self) -> None:
+        """Raises unless every node runs a binary with exactly these migrations, and the settings allow them."""
+        topology = await self._topology()
+        if (limit := VERSION_MAX.of(topology)) is not None and limit < self.newest:
+            message = f"the setting {VERSION_MAX.name} holds the cluster at version {limit}"
+            raise SafetyRefused("migration.held_back", message, hint=f"`dwctl settings unset {VERSION_MAX.name}`")
+        told = await self._told(topology)
+        behind = [
+            row.name
+            for row, one in told.items()
+            if row.version_newest < self.newest or isinstance(one, VersionRefused) or _lacks(one, self.newest)
+        ]
+        if behind:
+            message = f"version {self.newest} is not known to {', '.join(behind)}"
+            hint = "`dwctl upgrade start` upgrades every node; of an open upgrade, `dwctl upgrade resume` does"
+            raise SafetyRefused("migration.nodes_behind", message, hint=hint)
+        for row, one in told.items():
+            if isinstance(one, DwError):
+                hint = "start the node, or remove it from the cluster"
+                raise Unavailable("migration.node_silent", f"{row.name} does not say what it runs", hint=hint) from one
+            for version, checksum in one.checksums.items():  # an upgrade that skips a series passes several
+                if version <= self.newest and checksum != self._known.checksum(version):
+                    raise checksum_changed(f"a migration of version {version}", f"that of {row.name}")
+
+    async def way_back(self, version: int) -> tuple[str, ...]:
+        """Returns what going back to the version would do. Raises SafetyRefused where a migration bars that."""
+        ledgers = (await self.ledgers()).values()
+        highest = max(ledger.version for ledger in ledgers)
+        begun = [one.description for one in self._known.migrations if any(g.row(one.number) for g in ledgers)]
+        begun = [one for one in (*begun, *self.offline) if version < one.version <= highest]
+        if final := [f"{one} cannot be taken back: {one.irreversible}" for one in begun if one.irreversible]:
+            hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
+            raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(final), hint=hint)
+        return (
+            f"lower the active version to {version}; what only later versions keep is lost",
+            *map(_taking_back, reversed(begun)),
+            "cut the logs of all groups, for which every node has to be up",
+        )
+
+    async def activate(self, job: RunningJob, *, by: str) -> None:
+        """Raises every group to the newest version. Walks are left to `walk`."""
+        walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND, by=by)
+        await self._take_all(job, walker, self.newest, lambda _: job.report(), version_only=True)
+
+    async def walk(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
+        """Finishes and verifies the walks of every group, and reports the rows as the job's progress."""
+        standings = [one for one in await self.survey() if one.description.version == self.newest]
+        done = sum(one.rows_walked for one in standings)
+        total = done + sum(one.rows_left for one in standings)
+
+        async def walked(rows: int) -> None:
+            nonlocal done
+            done += rows
+            await job.report(done=done, total=max(done, total))
+
+        walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=rows_per_second, by=by)
+        await self._take_all(job, walker, self.newest, walked)
+        await job.report(done=done, total=done)
+
+    async def go_back(self, job: RunningJob, version: int) -> None:
+        """Takes every group back to the version, and cuts all logs, so that the earlier binary can read what is left.
+
+        It waits for nodes that are down. Raises as `way_back` does.
+        """
+        await self.way_back(version)
+        walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND)
+        marks = dict[GroupId, LogIndex]()
+        while True:
+            if await self._take_all(job, walker, version, lambda _: job.report()):
+                marks.clear()
+            if not (blocker := await self._cut_logs(version, marks)):
+                return
+            await job.report(blocker=blocker)
+            await job.wait(LOOK_SECONDS)
+
+    async def _take_all(
+        self, job: RunningJob, walker: Walker, target: int, walked: Walked, *, version_only: bool = False
+    ) -> bool:
+        """Goes over the groups until none had anything to do, as splits and merges bring new ones meanwhile.
+
+        Returns whether any group had.
+        """
+        ever = False
+        while True:
+            topology, moved = await self._topology(), False
+            for group in self._groups(topology):
+                try:
+                    if topology.shard_map.resharding_of(group) is None:
+                        moved |= await walker.take(group, target, walked, version_only=version_only)
+                except WrongShard:
+                    moved = True
+            ever |= moved
+            if not moved and not topology.shard_map.reshardings:
+                return ever
+            if not moved:
+                await job.report(blocker=f"shard {topology.shard_map.reshardings[0].parents[0]} is split or merged")
+                await job.wait(LOOK_SECONDS)
+
+    async def _cut_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
+        """Returns what it waits for, if anything.
+
+        A node proposes later commands for as long as one of its replicas has the later version. So the marks are
+        taken only after all replicas are down.
+        """
+        topology = await self._topology()
+        for row, told in (await self._told(topology)).items():
+            if isinstance(told, VersionRefused):
+                return f"{row.name} has changed its release too early; switch it to that of the other nodes"
+            if isinstance(told, DwError):
+                return f"{row.name} does not answer, and has to go back as well"
+            if later := [one.group for one in told.groups if one.version > version]:
+                marks.clear()
+                return f"the replica of group {later[0]} on {row.name} has yet to go back"
+        for group in self._groups(topology):
+            if group not in marks:
+                with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
+                    marks[group] = (await self._ask(group)).index
+        for row in 2 * topology.nodes:  # in the first round a new replica may be fed from a log that is not cut yet
+            try:
+                await self._nodes.cut_logs(row.node, marks)
+            except DwError as error:
+                return f"{row.name} has yet to cut its logs: {error.message}"
+        return ""
+
+    async def _rehearse(self, group: GroupId, told: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
+        holders = [
+            (held.leads, row.node)
+            for row, one in told.items()
+            if isinstance(one, NodeVersions) and self.newest in one.checksums
+            for held in one.groups
+            if held.group == group
+        ]
+        if not holders:
+            message = f"no node that knows version {self.newest} has a replica of group {group}"
+            raise Unavailable("migration.no_replica", message, hint="try again once more nodes are upgraded")
+        return await self._nodes.rehearse(min(holders)[1], group, self.newest)
+
+    async def _sizes(self, migration: Migration, ledgers: Mapping[GroupId, Ledger]) -> dict[GroupId, int]:
+        """Counts the rows that the migration goes over, in each group that has not finished it."""
+        sizes = dict[GroupId, int]()
+        for group, ledger in ledgers.items():
+            row = ledger.row(migration.number)
+            if (
+                migration.tables
+                and concerns(migration.description, group)
+                and not (row and row.is_done(backward=False))
+            ):
+                query = CountRows(tables=migration.tables)
+                sizes[group] = (await self._meta.read_group(group, query, deadline=self._within(LONG_SECONDS))).rows
+        return sizes
+
+    async def _told(self, topology: Topology) -> dict[NodeRow, NodeVersions | DwError]:
+        told = dict[NodeRow, NodeVersions | DwError]()
+
+        async def ask(row: NodeRow) -> None:
+            try:
+                told[row] = await self._nodes.tell(row.node)
+            except DwError as error:
+                told[row] = error
+
+        await for_each_concurrent(topology.nodes, ask, at_once=ASKED_AT_ONCE)
+        return {row: told[row] for row in topology.nodes}
+
+    async def _ask(self, group: GroupId) -> Ledger:
+        return await self._meta.read_group(group, GetLedger(), deadline=self._within(CALL_SECONDS))
+
+    async def _topology(self) -> Topology:
+        return await self._meta.read_group(CONTROL_GROUP, GetTopology(), deadline=self._within(CALL_SECONDS))
+
+    def _groups(self, topology: Topology) -> tuple[GroupId, ...]:
+        shards = dict.fromkeys(one.group for one in topology.shard_map.ranges)
+        return (CONTROL_GROUP, *((AUDIT_GROUP,) if self._meta.has_trail() else ()), *shards)
+
+    def _within(self, seconds: float) -> float:
+        return self._clock.monotonic() + seconds
+
+
+def estimate(rows: int, rows_per_second: int) -> float:
+    """Returns the seconds that walking and verifying so many rows take at that pace."""
+    return rows * (1 + 1 / LOOKS_A_ROW) / rows_per_second
+
+
+def _taking_back(migration: Description) -> str:
+    """No daemon writes its settings file, and the earlier release does not load one that has the new names."""
+    if Scope.CONFIGURATION in migration.scopes:
+        return f"leave {migration} to you: where `dwd migrate` has applied it, run that again once the version is down"
+    return f"take back {migration}"
+
+
+def _lacks(told: NodeVersions | DwError, version: int) -> bool:
+    return isinstance(told, NodeVersions) and version not in told.checksums

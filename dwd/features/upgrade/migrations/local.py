@@ -1,0 +1,91 @@
+"""One node's part in migrations: it tells what it knows, rehearses on its replicas, and cuts its logs."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy
+from dwd.base.ids import GroupId, LogIndex
+from dwd.features.upgrade.migrations.ports import CALL_SECONDS, HeldGroup, NodeVersions
+from dwd.meta.core.versions import AUTOMATIC, KNOWN, Versions
+from dwd.meta.store.databases import Databases
+from dwd.meta.store.dry_run import DryRunResult, dry_run_migrations
+from dwd.raft.host.host import Host
+from dwd.runtime.files import Files
+
+COPY = "rehearsal.sqlite"
+
+
+class LocalMigrations:
+    """`scratch` is a directory with room for a copy of one group."""
+
+    def __init__(
+        self, *, host: Host, databases: Databases, files: Files, scratch: Path, clock: Clock, known: Versions = KNOWN
+    ) -> None:
+        self._host, self._databases, self._clock, self._known = host, databases, clock, known
+        self._files, self._scratch = files, scratch
+        self._rehearsing = threading.Lock()
+
+    def tell(self) -> NodeVersions:
+        held = [self._host.status(group) for group in self._host.groups() if self._host.serves(group)]
+        return NodeVersions(
+            checksums={v: self._known.checksum(v) for v in range(AUTOMATIC + 1, self._known.newest + 1)},
+            groups=tuple(
+                HeldGroup(group=one.group, version=one.version, leads=self._host.leads(one.group))
+                for one in held
+                if not one.witness
+            ),
+        )
+
+    async def rehearse(self, group: GroupId, version: int) -> DryRunResult:
+        """Takes a copy of the replica to the version. Raises Busy beside another rehearsal, NoSpace, Unavailable."""
+        # A follower applies lazily, and its copy would lack the latest rows.
+        await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
+        stop = threading.Event()
+        try:
+            return await asyncio.to_thread(self._rehearse, group, version, stop)
+        finally:
+            stop.set()
+
+    async def cut_logs(self, marks: Mapping[GroupId, LogIndex]) -> None:
+        """Cuts every log here behind its mark, so that no entry up to it is ever applied or sent again.
+
+        Raises Busy, and what reading and compacting raise, until all are cut.
+        """
+        for group in self._host.groups():
+            status = self._host.status(group)
+            if group not in marks or status.failed is not None:
+                raise _not_yet(f"it holds a replica of group {group} that is broken, or about to go")
+            if status.first > marks[group]:
+                continue
+            if not status.witness:
+                await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
+            if (await self._host.compact(group)).first <= marks[group]:
+                raise _not_yet(f"a follower still needs its log of group {group}")
+
+    def _rehearse(self, group: GroupId, version: int, stop: threading.Event) -> DryRunResult:
+        if not self._rehearsing.acquire(blocking=False):
+            raise Busy("migration.rehearsing", "this node rehearses migrations already", hint="try again after that")
+        copy = self._scratch / COPY
+        try:
+            self._files.make_directory(self._scratch)
+            self._remove_copy()  # a crash may have left one, with a journal that would be played into the next
+            self._databases.copy(group, copy)
+            return dry_run_migrations(copy, self._known, version, clock=self._clock, stop=stop)
+        finally:
+            try:
+                self._remove_copy()
+            finally:
+                self._rehearsing.release()
+
+    def _remove_copy(self) -> None:
+        for path in self._scratch.glob(f"{COPY}*"):
+            self._files.remove(path)
+
+
+def _not_yet(why: str) -> Busy:
+    return Busy("migration.log_not_cut", why, hint="see `dwctl raft status`")

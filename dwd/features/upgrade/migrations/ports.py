@@ -1,0 +1,69 @@
+"""What migrations need of metadata, and of the nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.meta.core.fencing import Fence
+from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
+from dwd.meta.core.query import Query
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.jobs.ports import JobView
+from dwd.meta.store.dry_run import DryRunResult
+
+A = TypeVar("A")
+
+CALL_SECONDS = 10.0
+LONG_SECONDS = 600.0
+"""For a rehearsal of one group, a count of its rows, or cutting the logs of one node."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeldGroup:
+    """A replica with data."""
+
+    group: GroupId
+    version: int
+    leads: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeVersions:
+    """What a daemon says of its binary and of its replicas."""
+
+    checksums: Mapping[int, str]
+    """`Versions.checksum` of each version that has migrations and that the binary knows."""
+    groups: tuple[HeldGroup, ...]
+
+
+class MigratingMeta(Protocol):
+    """`dwd.meta.client.MetaClient` has it."""
+
+    @property
+    def view(self) -> JobView: ...
+
+    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+
+    async def migrate(
+        self, group: GroupId, command: SetVersion | MigrationCommand, *, active: int, deadline: float, fence: Fence
+    ) -> Receipt: ...
+
+    def version(self, group: GroupId) -> int: ...
+
+    def has_trail(self) -> bool: ...
+
+
+class MigratingNodes(Protocol):
+    """The methods of `dwd.features.upgrade.migrations.local.LocalMigrations`, on any node. Each has a deadline.
+
+    A daemon of release 1.0 answers with VersionRefused.
+    """
+
+    async def tell(self, node: NodeId) -> NodeVersions: ...
+
+    async def rehearse(self, node: NodeId, group: GroupId, version: int) -> DryRunResult: ...
+
+    async def cut_logs(self, node: NodeId, marks: Mapping[GroupId, LogIndex]) -> None: ...

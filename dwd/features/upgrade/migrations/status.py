@@ -1,0 +1,85 @@
+"""Describes the progress of each migration in a cluster, and the result of a dry run."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from dwd.base.ids import GroupId, group_kind
+from dwd.base.migrations import Description
+from dwd.meta.core.migrations.commands import Ledger
+
+
+class State(StrEnum):
+    PENDING = "pending"
+    RUNNING = "running"
+    """Some groups have begun or finished it, and others have not."""
+    GOING_BACK = "going back"
+    APPLIED = "applied"
+    CHANGED = "changed"
+    """A group's migration history records a different checksum than this binary has."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MigrationStatus:
+    """The status of one migration across all groups that it applies to."""
+
+    description: Description
+    state: State
+    groups: int
+    groups_done: int
+    rows_walked: int
+    rows_left: int
+    """An estimate: clients add and remove rows meanwhile."""
+    by: str = ""
+    started_unix_ms: int = 0
+    duration_ms: int = 0
+    """The time from its first entry in any group to its latest entry."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DryRun:
+    """What the pending migrations did to copies of the groups."""
+
+    groups: int
+    """The number of groups copied. A group is skipped if no row in it would be read or changed."""
+    rows: int
+    seconds: float
+    """How long the work itself took on the copies."""
+    estimated_seconds: float
+    """How long finalizing would take at its pace."""
+    faults: tuple[str, ...]
+
+
+def concerns(migration: Description, group: GroupId) -> bool:
+    return group_kind(group) in migration.scopes
+
+
+def migration_status(
+    migration: Description, ledgers: Mapping[GroupId, Ledger], sizes: Mapping[GroupId, int]
+) -> MigrationStatus:
+    """Returns a migration's status. `sizes` counts the rows that it covers in each unfinished group."""
+    every = {group: ledger.row(migration.number) for group, ledger in ledgers.items() if concerns(migration, group)}
+    rows = {group: row for group, row in every.items() if row is not None}
+    done = sum(row.is_done(backward=False) for row in rows.values())
+    walked = {group: row.rows for group, row in rows.items() if not row.backward}
+    if any(row.checksum != migration.checksum for row in rows.values()):
+        state = State.CHANGED
+    elif len(walked) < len(rows):
+        state = State.GOING_BACK
+    else:
+        state = State.PENDING if not rows else State.APPLIED if done == len(every) else State.RUNNING
+    first = min(rows.values(), key=lambda row: row.started_unix_ms, default=None)
+    began = first.started_unix_ms if first else 0
+    return MigrationStatus(
+        description=migration,
+        state=state,
+        groups=len(every),
+        groups_done=done,
+        rows_walked=sum(walked.values()),
+        rows_left=sum(max(0, size - walked.get(group, 0)) for group, size in sizes.items()),
+        by=first.by if first else "",
+        started_unix_ms=began,
+        duration_ms=max((row.started_unix_ms + row.duration_ms - began for row in rows.values()), default=0),
+    )

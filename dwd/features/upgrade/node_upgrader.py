@@ -1,0 +1,251 @@
+"""Moves nodes from one release to another, stage by stage (`dwd.features.upgrade.core.values.Stage`).
+
+Invariant: a stage is written to the control group, under the job's lease, before its work begins. So a runner that
+takes over finds every node that may be out of service, and finishes those before it starts another.
+
+Hazard: the switch request carries no lease. The lease is checked just before the request is sent, and a rollback
+rechecks every node at the end. A runner that freezes between check and request can still restart one node late.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.base.installation import Installation
+from dwd.base.releases import Release
+from dwd.base.units import first_few, format_duration
+from dwd.features.upgrade import notices
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot, not_caught_up, not_redundant
+from dwd.features.upgrade.core.values import Method, NodeUpgrade, Stage, Upgrade
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+PATIENCE_SECONDS = 420.0
+"""A stage fails after this long without progress. It covers a drain and the supervisor's start timeout."""
+CRASHES_MAX = 3
+HOOK_TRIES_MAX = 10
+"""A hook may kill the calling daemon without switching anything. Each new runner would then restart the timeout."""
+NODES_A_SECOND = 50
+"""Each poll queries every node, so a large cluster is polled less often."""
+POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
+
+Holdup = Callable[[ClusterSnapshot, Sequence[NodeSnapshot], Collection[str]], Awaitable[str]]
+
+_STAGE_SECONDS = metrics.histogram(
+    "dwd.upgrade.stage.duration",
+    "Time that a node spent in one stage of changing its release",
+    "s",
+    (1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 1_800.0),
+    labels=("stage",),
+    needed_by=Audience.PLANNERS,
+)
+_NODES = metrics.counter(
+    "dwd.upgrade.nodes",
+    "Changes of a node's release that a runner of this node ended, by outcome: done, failed",
+    "{node}",
+    labels=("outcome",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+def poll_seconds(snapshot: ClusterSnapshot, waited_seconds: float) -> float:
+    """Returns the poll interval. It grows with the wait, and lengthens the wait by at most a tenth."""
+    return max(POLL_SECONDS, len(snapshot.nodes) / NODES_A_SECOND, min(waited_seconds / 10, POLL_SECONDS_MAX))
+
+
+@dataclass(slots=True, kw_only=True)
+class _Waiting:
+    """What this runner knows of a node in its current stage. A new runner starts without it."""
+
+    since: float
+    counted: bool = False
+    ordered: bool = False
+    marks: dict[GroupId, int] = field(default_factory=dict)
+    least_left: int | None = None
+
+
+class NodeUpgrader:
+    """Switches nodes for one runner, in one direction. With `heals`, a node is done only once redundancy is restored.
+
+    `holdup` returns why a wave may not stop now. It is called again at the last moment: another node may have failed.
+    """
+
+    def __init__(
+        self, parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool, holdup: Holdup
+    ) -> None:
+        self._parts, self._job, self._upgrade, self._clock = parts, job, upgrade, parts.clock
+        self._back, self._heals, self._holdup = back, heals, holdup
+        self._wave: set[str] = set()
+        self._switcher = parts.switcher(upgrade.order.method)
+        self._waiting: dict[tuple[str, Stage], _Waiting] = {}
+        self.release = upgrade.source if back else upgrade.order.target
+
+    async def passages(self) -> dict[str, NodeUpgrade]:
+        """Returns the node upgrades in this direction, keyed by node name."""
+        return {
+            one.node: one for one in await self._parts.book.passages(self._upgrade.number) if one.back == self._back
+        }
+
+    async def begin(self, wave: Sequence[NodeSnapshot], *, short: int) -> None:
+        """Starts a wave. A node that is down, or already runs the release, skips the handover."""
+        now_ms = self._clock.unix_ms()
+        for node in wave:
+            passage = NodeUpgrade(
+                node=node.name,
+                release=self.release,
+                back=self._back,
+                stage=Stage.LEAVING if node.answers and node.release != self.release else Stage.SWITCHING,
+                began_unix_ms=now_ms,
+                stage_unix_ms=now_ms,
+                switched_unix_ms=await self._switched(node),
+                short_before=short,
+            )
+            await self._note(passage)
+
+    async def finish(self, passages: Sequence[NodeUpgrade]) -> None:
+        """Waits until each node is done, has failed or was removed."""
+        self._waiting, self._wave = {}, {one.node for one in passages}
+        while passages:
+            snapshot = await self._parts.cluster.snapshot()
+            passages = [one for one in passages if one.under_way and one.node in snapshot.nodes]
+            if any(one.stage is Stage.LEAVING for one in passages):
+                passages = await self._leave(passages, snapshot)
+                continue
+            moved = [await self._advance(one, snapshot) for one in passages]
+            passages = [passage for passage, _ in moved]
+            if blockers := [blocker for _, blocker in moved if blocker]:
+                await self._job.report(blocker="; ".join(blockers))
+                in_stage_ms = self._clock.unix_ms() - max(one.stage_unix_ms for one in passages)
+                await self._job.wait(poll_seconds(snapshot, in_stage_ms / 1000))
+
+    async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
+        return await self._enter(passage, Stage.FAILED, reason)
+
+    async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
+        names = [one.node for one in passages if one.stage is Stage.LEAVING]
+        going = [snapshot.nodes[name].row.node for name in names]
+        await notices.announce(self._parts, self._job, going, self.release)
+        if len(snapshot.nodes) > 1:
+            noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
+            await self._job.report(blocker=f"leaderships and clients leave {first_few(names)}")
+            await self._parts.cluster.hand_over(self._job, going)
+            await self._job.wait(max(0.0, noticed - self._clock.monotonic()))
+        return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
+
+    async def _advance(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> tuple[NodeUpgrade, str]:
+        """Returns the updated node upgrade, and what it waits for if its stage did not change."""
+        node, now = snapshot.nodes[passage.node], self._clock.monotonic()
+        waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
+        installation = await self._look(node)
+        if fault := _fault(passage, installation):
+            return await self.fail(passage, fault), ""
+        if passage.stage is Stage.SWITCHING:
+            blocker, lasts = await self._switch(passage, snapshot, installation, waiting)
+            if lasts:
+                return await self.fail(passage, blocker), ""
+        else:
+            blocker = self._unverified(passage, snapshot, waiting)
+        if not blocker:
+            return await self._go_on(passage, snapshot), ""
+        if now - waiting.since > PATIENCE_SECONDS:
+            return await self.fail(passage, f"after {format_duration(PATIENCE_SECONDS)}, {blocker}"), ""
+        return passage, blocker
+
+    async def _switch(
+        self, passage: NodeUpgrade, snapshot: ClusterSnapshot, installation: Installation | None, waiting: _Waiting
+    ) -> tuple[str, bool]:
+        """Returns why the node does not run the release, and whether that is permanent."""
+        node = snapshot.nodes[passage.node]
+        chosen = node.release if installation is None else str(installation.active)
+        if chosen == self.release == node.release and (installation is None or installation.running):
+            return "", False
+        if chosen != self.release and not waiting.ordered:
+            if self._upgrade.order.method is Method.HOOK and not waiting.counted:
+                return await self._count_try(passage, waiting)
+            wave = [one for name, one in snapshot.nodes.items() if name in self._wave]
+            gone = [one.name for one in wave if one.release in {"", self.release}]
+            if not node.is_down and (holdup := await self._holdup(snapshot, wave, gone)):
+                return holdup, False
+            await self._job.wait(0)  # raises where the lease is gone
+            try:
+                await self._switcher.switch(node.row, Release.parse(self.release))
+            except DwError as error:
+                return f"{node.name} cannot be switched: {error.message}", not error.retryable
+            waiting.ordered = True
+        return f"{node.name} does not run {self.release} yet", False
+
+    async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
+        """Returns as `_switch` does. The request waits for the next poll, since a node may fail during this write."""
+        if passage.tries >= HOOK_TRIES_MAX:
+            return f"{passage.tries} runners have ended before it was switched; does the hook stop its caller?", True
+        await self._note(replace(passage, tries=passage.tries + 1))
+        waiting.counted = True
+        return f"the hook has yet to switch {passage.node}", False
+
+    def _unverified(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
+        if passage.stage is Stage.HEALING:
+            self._note_progress(waiting, snapshot.short)
+            return not_redundant(snapshot, passage.short_before) if self._heals else ""
+        node = snapshot.nodes[passage.node]
+        waiting.marks = snapshot.commits() | waiting.marks
+        self._note_progress(waiting, _entries_left(node, waiting.marks))
+        return not_caught_up(snapshot, node, waiting.marks)
+
+    async def _go_on(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
+        node = snapshot.nodes[passage.node]
+        if passage.stage is Stage.SWITCHING:
+            # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
+            self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(
+                since=self._clock.monotonic(), marks=snapshot.commits()
+            )
+            return await self._enter(passage, Stage.CATCHING_UP)
+        if passage.stage is Stage.CATCHING_UP:
+            await notices.withdraw(self._parts, self._job, node=node.row.node)
+            return await self._enter(passage, Stage.HEALING)
+        return await self._enter(passage, Stage.DONE)
+
+    def _note_progress(self, waiting: _Waiting, left: int | None) -> None:
+        if left is not None and (waiting.least_left is None or left < waiting.least_left):
+            waiting.least_left, waiting.since = left, self._clock.monotonic()
+
+    async def _look(self, node: NodeSnapshot) -> Installation | None:
+        """Treats an unreachable supervisor as absent: the daemon itself still reports its release."""
+        with suppress(DwError):
+            return await self._switcher.look(node.row)
+        return None
+
+    async def _switched(self, node: NodeSnapshot) -> int | None:
+        installation = await self._look(node)
+        return None if installation is None else installation.switched_unix_ms
+
+    async def _enter(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
+        entered = await self._note(passage.at(stage, self._clock.unix_ms(), reason))
+        if passage.under_way:
+            _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
+        if not entered.under_way:
+            _NODES.add(outcome=stage.value)
+        return entered
+
+    async def _note(self, passage: NodeUpgrade) -> NodeUpgrade:
+        passage = replace(passage, job=self._job.id)
+        await self._parts.book.note(self._job, self._upgrade.number, passage)
+        return passage
+
+
+def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
+    """Returns why the node cannot complete, based on what its supervisor has seen since this switch."""
+    if installation is None or passage.switched_unix_ms in {None, installation.switched_unix_ms}:
+        return ""
+    if str(installation.active) != passage.release:
+        return installation.went_back or f"somebody has switched it to {installation.active}"
+    return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""
+
+
+def _entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
+    return sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items()) if node.answers else None

@@ -1,0 +1,86 @@
+"""Records the offline migrations that this node has applied, in one file for each migration and target.
+
+    data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of its target
+
+Each store records its own format, so this history never decides what runs. It rejects a binary that lacks a migration,
+or has a different form of it.
+Invariant: a row is durable before its migration takes effect, and is deleted only after the migration is reverted.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.json_form import from_json, to_json
+from dwd.base.migrations import Scope, checksum_changed
+from dwd.base.version import VERSION
+from dwd.features.upgrade.offline.definitions import Catalogue
+from dwd.runtime.files import Files
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Applied:
+    """Binaries of two releases read it, so it may only gain fields."""
+
+    number: int
+    name: str
+    checksum: str
+    scope: str
+    version: int
+    target: str
+    """The path of the file that was migrated."""
+    release: str
+    by: str
+    unix_ms: int
+    duration_ms: int
+    rows: int
+
+
+class MigrationHistory:
+    """The applied migrations on disk. Its methods block, and raise StorageFailed."""
+
+    def __init__(self, files: Files, directory: Path) -> None:
+        self._files = files
+        self._directory = directory
+
+    def rows(self) -> list[Applied]:
+        """Returns the applied migrations. Raises Corrupt."""
+        names = self._files.list(self._directory) if self._files.exists(self._directory) else []
+        return [self._read(self._directory / name) for name in names if name.endswith(".json")]
+
+    def add(self, row: Applied) -> None:
+        self._files.make_directory(self._directory)
+        self._files.write_durably(self._path(row.number, row.target), to_json(row) + b"\n")
+
+    def remove(self, number: int, target: str) -> None:
+        if self._files.exists(path := self._path(number, target)):
+            self._files.remove(path)
+            self._files.sync_directory(self._directory)
+
+    def require_known(self, catalogue: Catalogue) -> None:
+        """Raises VersionRefused where a store had a migration that this binary lacks, or where a checksum differs."""
+        checksums = {one.number: one.checksum for one in catalogue.descriptions}
+        for row in self.rows():
+            what = f"migration {row.number} ({row.name})"
+            if checksums.get(row.number, row.checksum) != row.checksum:
+                raise checksum_changed(what, str(self._directory))
+            # A settings file speaks for itself, and may have been replaced since.
+            if row.number not in checksums and row.scope != Scope.CONFIGURATION:
+                raise VersionRefused(
+                    "migration.unknown",
+                    f"dwd {row.release} applied {what} to {row.target}, and dwd {VERSION} does not know it",
+                    hint=f"run dwd {row.release}; after a rollback, its `dwd migrate` takes the migration back",
+                )
+
+    def _read(self, path: Path) -> Applied:
+        try:
+            return from_json(Applied, self._files.read(path))
+        except Corrupt as error:
+            hint = "remove that file: each store tells its own format"
+            raise Corrupt("migration.ledger_damaged", f"{path} cannot be read", hint=hint) from error
+
+    def _path(self, number: int, target: str) -> Path:
+        return self._directory / f"{number}-{hashlib.sha256(target.encode()).hexdigest()[:16]}.json"

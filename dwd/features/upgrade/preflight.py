@@ -1,0 +1,176 @@
+"""Gathers what the pre-flight checks go by, from all sources at once. It changes nothing.
+
+A source that fails or is late fails its own checks only. So an operator sees every blocker in one look.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Protocol
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.releases import Release, series_at
+from dwd.base.units import natural
+from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.survival.assessor import Assessor
+from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.catalogue.entries import policies
+from dwd.features.backup.context import DrContext
+from dwd.features.diagnosis.core.machine import Disk
+from dwd.features.slo.reader import SloReader
+from dwd.features.upgrade.core import candidate
+from dwd.features.upgrade.core import preflight as checks
+from dwd.features.upgrade.core.candidate import NodeInspection
+from dwd.features.upgrade.core.preflight import Check, Credential, Daemon
+from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpec
+from dwd.features.upgrade.ports import Switcher
+from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
+from dwd.meta.core.control.rows import NodeRow
+from dwd.runtime.concurrency import for_each_concurrent
+
+SOURCE_SECONDS = 30.0
+RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
+"""The new release opens an image of each node's data in this time."""
+PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
+"""All checks together take no longer."""
+AGAIN_SECONDS = 2.0
+ASKED_AT_ONCE = 64
+ROUNDS = 8
+"""Nodes are examined in so many rounds, so that most replicas of a group or a block are undisturbed."""
+TURN_SECONDS = 25.0
+"""Nodes that have not had their turn by then go together, for each may need all of EXAMINE_SECONDS."""
+
+
+class Vitals(Protocol):
+    """What only the daemons can tell. Every call has a deadline, and raises DwError."""
+
+    async def status(self) -> tuple[list[Daemon], list[Credential]]: ...
+
+    async def disks(self, node: NodeId) -> tuple[Disk, ...]: ...
+
+
+class Preflight:
+    """It holds no state."""
+
+    def __init__(self, *, survey: Survey, dr: DrContext, vitals: Vitals) -> None:
+        self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
+
+    async def findings(self, order: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
+        """Returns one finding for each check. Raises InvalidArgument, and Unavailable without a copy of control."""
+        target = Release.parse(order.target)
+        checks.check_waivers(order.waived)
+        rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
+        parts = await asyncio.gather(
+            _within(SOURCE_SECONDS, self._daemons(), Check.NODES, Check.CERTIFICATES),
+            _within(SOURCE_SECONDS, self._losses(), Check.QUORUM, Check.SURVIVAL),
+            _within(SOURCE_SECONDS, self._disks(rows), Check.DISK),
+            _within(SOURCE_SECONDS, self._backups(), Check.BACKUPS),
+            _within(SOURCE_SECONDS, self._budgets(), Check.ERROR_BUDGET),
+        )
+        # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
+        release = self._release(target, rows, switcher, fetches=order.method is Method.KUBERNETES)
+        tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
+        found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
+        return tuple(found[check] for check in Check)
+
+    async def _daemons(self) -> list[PreflightResult]:
+        daemons, credentials = await self._vitals.status()
+        return [checks.nodes(daemons), checks.certificates(credentials)]
+
+    async def _losses(self) -> list[PreflightResult]:
+        assessor, aside = Assessor(self._survey), self._survey.aside
+        picture = await assessor.picture()
+        verdicts = [one for page in self._meta.view.bucket_pages() for one in await assessor.verdicts(page)]
+        return [await aside(partial(checks.quorum, picture)), await aside(partial(checks.survival, picture, verdicts))]
+
+    async def _disks(self, rows: Sequence[NodeRow]) -> list[PreflightResult]:
+        found: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
+
+        async def ask(row: NodeRow) -> None:
+            found[row.name] = await self._vitals.disks(row.node)
+
+        await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
+        return [checks.disk(found)]
+
+    async def _backups(self) -> list[PreflightResult]:
+        found = [await status_of(self._dr, kept.name, kept.value) async for kept in policies(self._dr).each()]
+        return [checks.backups({one.name: one.rpo_seconds for one in found})]
+
+    async def _budgets(self) -> list[PreflightResult]:
+        return [checks.error_budget(await SloReader(self._meta, self._survey.clock).current())]
+
+    async def _release(
+        self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
+    ) -> list[PreflightResult]:
+        daemons, _ = await self._vitals.status()
+        sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
+        return [
+            candidate.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
+            candidate.installed(target, sites),
+            candidate.configuration(target, sites),
+        ]
+
+
+async def inspect_nodes(
+    rows: Sequence[NodeRow], target: Release, switcher: Switcher, *, fetches: bool
+) -> list[NodeInspection]:
+    """A platform `fetches` a release when it is needed. Nothing has to be installed then, and no node waits."""
+    found: dict[str, NodeInspection] = {}
+    turns = asyncio.Semaphore(math.ceil(len(rows) / ROUNDS))
+    latest = asyncio.get_running_loop().time() + TURN_SECONDS
+
+    async def visit(row: NodeRow) -> None:
+        if fetches:
+            found[row.name] = await _fetching_site(row, target, switcher)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(latest):
+                await turns.acquire()
+        found[row.name] = await _site(row, target, switcher)
+        turns.release()
+
+    await for_each_concurrent(rows, visit, at_once=ASKED_AT_ONCE)
+    return [found[row.name] for row in rows]
+
+
+async def _site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
+    installation = None
+    try:
+        installation = await switcher.look(row)
+        if installation is not None and target not in installation.installed:
+            return NodeInspection(node=row.name, installation=installation)
+        return NodeInspection(node=row.name, installation=installation, fitness=await switcher.examine(row, target))
+    except DwError as error:
+        return NodeInspection(node=row.name, installation=installation, silence=error.message)
+
+
+async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
+    """Asks again for as long as the release is being fetched, and then says what was still in the way."""
+    silence = "it gave no answer"
+    with suppress(TimeoutError):
+        async with asyncio.timeout(EXAMINE_SECONDS):
+            while True:
+                try:
+                    return NodeInspection(node=row.name, fitness=await switcher.examine(row, target))
+                except DwError as error:
+                    silence = error.message
+                    if not isinstance(error, Unavailable):
+                        break
+                await asyncio.sleep(AGAIN_SECONDS)
+    return NodeInspection(node=row.name, silence=silence)
+
+
+async def _within(seconds: float, judging: Awaitable[list[PreflightResult]], *judged: Check) -> list[PreflightResult]:
+    try:
+        async with asyncio.timeout(seconds):
+            return await judging
+    except TimeoutError:
+        why = f"no answer within {seconds:.0f} s"
+    except DwError as error:
+        why = error.message
+    return [checks.unknown(check, why) for check in judged]

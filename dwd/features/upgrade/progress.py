@@ -1,0 +1,21 @@
+"""Reports the latest upgrade from the local replica of the control group, without a quorum or any remote call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
+from dwd.features.upgrade.core.status import UpgradeStatus, job_of, upgrade_status
+from dwd.features.upgrade.store import UpgradeStore
+from dwd.meta.client import MetaClient
+
+
+def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = ()) -> UpgradeStatus:
+    """`releases` are what the nodes answered, if they were asked. Raises Unavailable without a copy of control."""
+    running = {Release.parse(one) for one in releases if one}
+    if not running and {row.version_newest for row in meta.view.topology().nodes} == {THIS_SERIES.version}:
+        running = {THIS}
+    newest = next(reversed(UpgradeStore(meta, clock).known(meta.view)), None)
+    return upgrade_status(newest, job_of(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP)))

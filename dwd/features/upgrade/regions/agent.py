@@ -1,0 +1,236 @@
+"""Runs this region's side of a regional rollout: consent, claim, upgrade, and the weight for load balancers.
+
+Each region stores its own weight, outside the federation config. So changing it needs no majority of the regions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar, cast
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
+from dwd.base.ids import JobId, job_name
+from dwd.base.regions import Federation, Region
+from dwd.base.releases import Release, Series, skips_a_series
+from dwd.base.units import first_few
+from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
+from dwd.features.upgrade.core.preflight import WAIVABLE, Check, failed
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, Upgrade
+from dwd.features.upgrade.preflight import PREFLIGHT_SECONDS
+from dwd.features.upgrade.regions.core import claims
+from dwd.features.upgrade.regions.core.values import UPGRADED, Claim, Consent, RegionProgress, Warrant
+from dwd.features.upgrade.regions.messages import (
+    AskClaimant,
+    Claimant,
+    DismissRegion,
+    PlanRegion,
+    RegionPlan,
+    RollRegion,
+    SteerRegion,
+)
+from dwd.features.upgrade.roll import NOTHING_TO_DO
+from dwd.features.upgrade.store import UpgradeStore
+from dwd.meta.core.control.job_rows import JobArgument
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.jobs.store import JobStore
+from dwd.meta.records import CALL_SECONDS, RecordBackend, Records, until_uncontended
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
+
+A = TypeVar("A")
+
+CONSENTS, OWN = "upgrade.consent", "own"
+ASK_SECONDS = 15.0
+SERIES_SECONDS = 5.0
+PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
+
+
+class RegionAgent:
+    """A stateless agent. Its coroutines raise the errors that they name, and whatever proposals and queries raise."""
+
+    def __init__(
+        self,
+        *,
+        meta: RecordBackend,
+        links: Links,
+        federation: Callable[[], Federation | None],
+        jobs: Callable[[], JobStore],
+        misses: Callable[[int], Awaitable[str]],
+        series: Callable[[], Series],
+        clock: Clock,
+    ) -> None:
+        """`misses` says which SLOs this region has missed since a time in Unix seconds."""
+        self._links, self._federation, self._jobs, self._misses, self._clock = links, federation, jobs, misses, clock
+        self._series = series
+        self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
+        self._upgrades = UpgradeStore(meta, clock)
+        self._handlers: dict[type[Ask[Any]], Callable[[Region, Any], Awaitable[object]]] = {
+            PlanRegion: self._plan,
+            SteerRegion: self._steer,
+            RollRegion: self._roll,
+            DismissRegion: self._dismiss,
+            AskClaimant: self._claimant,
+        }
+        for kind, handler in self._handlers.items():
+            links.serve(kind, handler)
+
+    async def ask(self, region: Region, request: Ask[A]) -> A:
+        """Sends a request to the agent of any region, including this one. Raises whatever `Links.ask` raises."""
+        if region.number == self._own().number:
+            return cast("A", await self._handlers[type(request)](region, request))
+        seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
+        return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
+
+    async def consent(self) -> Consent:
+        found = await self._consents.find(OWN)
+        return found.value if found else Consent()
+
+    async def allow(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
+        """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
+        if unknown := [one for one in waivable if one not in WAIVABLE]:
+            raise bad_arguments(f"{unknown[0][:40]!r} cannot be waived", f"these can: {', '.join(sorted(WAIVABLE))}")
+        release, _ = str(Release.parse(target)), self._own()
+        return await self._change(
+            lambda old: replace(old, target=release, by=by, waivable=tuple(sorted(set(waivable))))
+        )
+
+    async def withdraw(self) -> Consent:
+        """Removes this region from any regional rollout, and restores its full weight. Its own upgrade continues."""
+        return await self._change(claims.withdrawn)
+
+    async def with_other_regions(self, versions: PreflightResult, target: Release) -> PreflightResult:
+        """Fails the version check if a region would be two series behind. An unreachable region causes a warning."""
+        federation = self._federation()
+        if federation is None or not versions.passed or target.series == self._series().name:
+            return versions
+        others = federation.others()
+        found = list(zip(others, await asyncio.gather(*map(self._series_of, others)), strict=True))
+        if faults := [
+            f"region {region.name} is at {series}, and cannot work with {target}"
+            for region, series in found
+            if series and skips_a_series(Release.parse(f"{series}.0"), target)
+        ]:
+            return failed(Check.VERSIONS, faults, f"bring that region to {self._series().name} first, and finalise it")
+        if silent := [region.name for region, series in found if not series]:
+            hint = (
+                f"no answer from region {first_few(silent)}: it must run {self._series().name} or later when it returns"
+            )
+            return replace(versions, hint=hint)
+        return versions
+
+    async def _series_of(self, region: Region) -> str:
+        """Returns nothing for a region that does not answer. A second attempt avoids a node that hangs."""
+        for _ in range(2):
+            try:
+                answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
+            except DwError as error:
+                if error.code == UNKNOWN_METHOD:
+                    return "1.0"
+            else:
+                return answer.series or "1.1"
+        return ""
+
+    async def _plan(self, asker: Region, request: PlanRegion) -> RegionPlan:
+        arguments = _by_name(request.arguments)
+        target = parse_spec(arguments).target
+        phase = _phase_towards(await self._upgrades.newest(), target)
+        if phase in UPGRADED:
+            return RegionPlan(upgraded=True)
+        claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
+        if phase is not None:
+            return RegionPlan(warnings=(f"its upgrade has begun, and its phase is {phase.value!r}",))
+        claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        try:
+            plan, _ = await self._jobs().plan(ROLL, arguments, force=False)
+        except DwError as error:
+            if error.code != NOTHING_TO_DO:
+                raise
+            return RegionPlan(upgraded=True)
+        return RegionPlan(warnings=plan.warnings)
+
+    async def _steer(self, asker: Region, request: SteerRegion) -> RegionProgress:
+        return await self._progress(await self._claim(asker, request.warrant, request.percent))
+
+    async def _roll(self, asker: Region, request: RollRegion) -> RegionProgress:
+        claim = await self._claim(asker, request.warrant, None)
+        progress = await self._progress(claim)
+        if progress.phase or progress.rolls:
+            return progress
+        arguments = _by_name(request.arguments) | {"target": claim.warrant.target}
+        claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        await self._jobs().start(
+            ROLL,
+            arguments,
+            agreed="",
+            force=False,
+            asked_by=f"{job_name(JobId(claim.warrant.job))} of region {asker.name}",
+            deadline=self._clock.monotonic() + PLAN_SECONDS,
+        )
+        return replace(progress, rolls=True)
+
+    async def _dismiss(self, asker: Region, request: DismissRegion) -> RegionProgress:
+        upgraded = _phase_towards(await self._upgrades.newest(), request.warrant.target) in UPGRADED
+        await self._change(lambda old: claims.dismissed(old, request.warrant, asker=asker, upgraded=upgraded))
+        return RegionProgress()
+
+    async def _claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
+        claim = (await self.consent()).live_claim
+        found = Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
+        return replace(found, series=self._series().name)
+
+    async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
+        """Claims this region for a job, which adopts any running upgrade to the same release."""
+        newest = await self._upgrades.newest()
+        adopted = _phase_towards(newest, warrant.target) is not None
+        after = 0 if newest is None else newest.number - adopted
+
+        def change(old: Consent) -> Consent:
+            claim = claims.claimed(old, warrant, asker=asker, own=self._own(), after_upgrade=after)
+            return replace(
+                old, claim=claim if percent is None else claims.shifted(claim, percent, self._clock.unix_ms())
+            )
+
+        return cast("Claim", (await self._change(change)).claim)
+
+    async def _progress(self, claim: Claim) -> RegionProgress:
+        # Jobs are read first: one that ends between the two reads has left its upgrade behind.
+        live = await self._jobs().page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
+        upgrade = claims.upgrade_of(claim, await self._upgrades.history())
+        return RegionProgress(
+            percent=claim.percent,
+            held_ms=max(0, self._clock.unix_ms() - claim.shifted_unix_ms),
+            phase=upgrade.phase.value if upgrade else "",
+            reason=upgrade.reason if upgrade else "",
+            misses=await self._misses(claim.judged_since) if claim.percent and claim.judged_since else "",
+            rolls=any(row.kind in {ROLL, ROLLBACK, FINALIZE} for row in live.jobs),
+        )
+
+    async def _change(self, change: Callable[[Consent], Consent]) -> Consent:
+        """Writes only what is new, because a job asks every few seconds."""
+
+        async def attempt() -> Consent:
+            kept = await self._consents.find(OWN)
+            old = kept.value if kept else Consent()
+            if (new := change(old)) != old:
+                await self._consents.put(OWN, new, expected=kept.revision if kept else ABSENT)
+            return new
+
+        return await until_uncontended(CONSENTS, attempt)
+
+    def _own(self) -> Region:
+        if (federation := self._federation()) is None:
+            raise NotFound("federation.none", "this cluster is no region", hint="use `dwctl upgrade start`")
+        return federation.own
+
+
+def _phase_towards(upgrade: Upgrade | None, target: str) -> Phase | None:
+    """Returns None unless the upgrade leads to that release, or has led there."""
+    if upgrade is None or upgrade.order.target != target or upgrade.phase is Phase.ROLLED_BACK:
+        return None
+    return upgrade.phase
+
+
+def _by_name(arguments: Sequence[JobArgument]) -> dict[str, str]:
+    return {one.name: one.value for one in arguments}

@@ -1,0 +1,109 @@
+"""Who may steer a region, and which weight it has.
+
+Invariants: one job at a time steers a region. A runner that lost its lease changes nothing once its heir was heard.
+A region is never left without clients while no other can take them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
+from dwd.base.ids import JobId, job_name
+from dwd.base.regions import Region, RegionState
+from dwd.features.upgrade.core.values import Upgrade
+from dwd.features.upgrade.regions.core.values import FULL, Claim, Consent, Warrant
+from dwd.meta.core.control.slo_counters.commands import MINUTE
+from dwd.regions.failover.core.health_matrix import Matrix
+
+SUPERSEDED = "upgrade.superseded_runner"
+
+
+def require_consent(consent: Consent, target: str, *, asker: Region, own: Region) -> None:
+    """A region needs no consent of its own. Raises PermissionDenied."""
+    if asker.number != own.number and consent.target != target:
+        raise PermissionDenied(
+            "upgrade.not_allowed",
+            f"region {own.name} does not let other regions upgrade it to {target}",
+            hint=f"an admin of {own.name} allows it: `dwctl upgrade regions allow {target}`",
+        )
+
+
+def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, own: Region) -> None:
+    """Consent to a release is no consent to skip the checks that guard this region. Raises PermissionDenied."""
+    if asker.number != own.number and not set(waived) <= set(consent.waivable):
+        flags = " ".join(f"--waive {check[:40]}" for check in waived[:16])
+        raise PermissionDenied(
+            "upgrade.not_allowed",
+            f"region {own.name} does not let other regions waive these checks",
+            hint=f"an admin of {own.name} allows it: `dwctl upgrade regions allow {consent.target} {flags}`",
+        )
+
+
+def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
+    """Returns the claim of the job. A later job of the same region takes over. Raises PermissionDenied, Conflict."""
+    old = consent.claim
+    require_consent(consent, warrant.target, asker=asker, own=own)
+    if old is not None and old.region == asker.name:
+        if (warrant.job, warrant.epoch) < (old.warrant.job, old.warrant.epoch):
+            raise Conflict(SUPERSEDED, f"region {own.name} has heard a later runner")
+        if warrant.job == old.warrant.job and old.ended:
+            message = f"region {own.name} was taken out of this upgrade"
+            raise Conflict("upgrade.withdrawn", message, hint="start the upgrade of regions anew")
+        if warrant.job == old.warrant.job:
+            return replace(old, warrant=warrant)
+    elif old is not None and not old.ended:
+        raise Conflict(
+            "upgrade.region_claimed",
+            f"region {own.name} is being upgraded by {job_name(JobId(old.warrant.job))} of region {old.region}",
+            hint=f"cancel that job; if it is lost, run `dwctl upgrade regions withdraw` in {own.name}",
+        )
+    return Claim(region=asker.name, warrant=warrant, after_upgrade=after_upgrade)
+
+
+def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
+    """Tallies are kept by the minute. The one in which the weight fell is never judged: it holds the misses before."""
+    if not 0 <= percent <= FULL:
+        raise InvalidArgument("upgrade.weight", f"a weight is from 0 to {FULL} percent")
+    if percent == claim.percent:
+        return claim
+    minute = now_ms // 1000 // MINUTE * MINUTE
+    since = minute + MINUTE if percent < claim.percent else max(minute, claim.judged_since)
+    return replace(claim, percent=percent, shifted_unix_ms=now_ms, judged_since=since)
+
+
+def dismissed(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bool) -> Consent:
+    """Ends the claim if it is that job's. The consent ends too once the region is `upgraded`."""
+    claim = consent.live_claim
+    if claim is None or claim.region != asker.name or claim.warrant.job != warrant.job:
+        return consent
+    if warrant.epoch < claim.warrant.epoch:
+        return consent
+    used_up = upgraded and consent.target == warrant.target
+    return replace(Consent() if used_up else consent, claim=replace(claim, ended=True))
+
+
+def withdrawn(consent: Consent) -> Consent:
+    """Ends the consent, and any claim."""
+    return Consent(claim=consent.claim and replace(consent.claim, ended=True))
+
+
+def upgrade_of(claim: Claim, history: Sequence[Upgrade]) -> Upgrade | None:
+    """Returns the upgrade that the claim is about. A region may install a patch while it waits for its turn."""
+    since = (one for one in reversed(history) if one.number > claim.after_upgrade)
+    return next((one for one in since if one.order.target == claim.warrant.target), None)
+
+
+def has_clients(region: Region) -> bool:
+    """Returns whether load balancers send it clients, as far as the charter says."""
+    return region.takes_writes and not region.seeding and not region.successor
+
+
+def takers(matrix: Matrix, region: Region) -> list[Region]:
+    """Returns the other regions that are heard, have clients, and exchange changes."""
+    if not matrix.reports:
+        return []
+    lost = matrix.out_of_reach()
+    others = matrix.federation.charter.stand_ins(region)
+    return [one for one in others if has_clients(one) and one.state is RegionState.ACTIVE and one.name not in lost]

@@ -1,0 +1,65 @@
+"""Parses the arguments of the job "upgrade.regions". It also takes those of "upgrade.roll", for each region.
+
+regions   comma-separated names, in upgrade order; default: all
+hold      seconds for which each weight is held
+approve   comma-separated weights that need an approval, or "none"
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.numbers import parse_number
+from dwd.base.regions import Federation, Region
+from dwd.base.units import DAY_SECONDS
+from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
+from dwd.features.upgrade.regions.core.values import RAMP_WEIGHTS
+from dwd.meta.core.control.job_rows import JobArgument, arguments_of
+
+HOLD_SECONDS = 300
+GATES = "5,50"
+_OWN = frozenset({"regions", "hold", "approve"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutSpec:
+    target: str
+    regions: tuple[str, ...]
+    hold_seconds: int
+    gates: tuple[int, ...]
+    roll: tuple[JobArgument, ...]
+
+    def turns(self, federation: Federation) -> list[Region]:
+        """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
+        if self.regions:
+            return [federation.charter.named(name) for name in self.regions]
+        return [*sorted(federation.others(), key=lambda one: (not one.witness, one.name)), federation.own]
+
+
+def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
+    """Parses a job's arguments. Raises InvalidArgument."""
+    roll = {name: value for name, value in arguments.items() if name not in _OWN}
+    order = parse_spec(roll)
+    if order.canary:
+        raise bad_arguments("an upgrade of regions takes no canary", "each region chooses its own")
+    hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
+    if hold is None or hold > DAY_SECONDS:
+        raise bad_arguments("hold is out of range", f"give 0 to {DAY_SECONDS} seconds")
+    gates = set(_words(arguments.get("approve", GATES)))
+    if gates != {"none"} and not (gates and gates <= set(map(str, RAMP_WEIGHTS))):
+        raise bad_arguments("there is no such weight", f"approve some of {', '.join(map(str, RAMP_WEIGHTS))}, or none")
+    regions = _words(arguments.get("regions", ""))
+    if len(set(regions)) < len(regions):
+        raise bad_arguments("a region is named twice", "name each once, in the order of their turns")
+    return RolloutSpec(
+        target=order.target,
+        regions=regions,
+        hold_seconds=hold,
+        gates=tuple(rung for rung in RAMP_WEIGHTS if str(rung) in gates),
+        roll=arguments_of(roll),
+    )
+
+
+def _words(text: str) -> tuple[str, ...]:
+    return tuple(text.replace(",", " ").split())

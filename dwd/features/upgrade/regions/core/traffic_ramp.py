@@ -1,0 +1,56 @@
+"""Decides when an upgraded region gets more of its traffic back.
+
+    0 -> 5 -> 10 -> 25 -> 50 -> 75 -> 100 % -> done
+
+Each weight is held for a while, and some need an approval. A missed SLO resets the region to 0 at once, and voids all
+approvals. Only an operator restarts the ramp.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from dwd.base.errors import Conflict
+from dwd.features.upgrade.regions.core.values import (
+    FULL,
+    RAMP_WEIGHTS,
+    Approval,
+    RegionalRollout,
+    RegionProgress,
+    RegionStage,
+    RegionStep,
+)
+
+
+def advance_ramp(
+    leg: RegionStep, progress: RegionProgress, *, hold_ms: int, gates: Collection[int], in_step: bool
+) -> RegionStep:
+    """Returns the region's step after one poll. `in_step` means that it has replicated the other regions' writes."""
+    if progress.percent != leg.percent:
+        return leg
+    if leg.percent and progress.misses:
+        reason = f"at {leg.percent} % {progress.misses}"
+        return replace(leg, percent=0, awaits=RAMP_WEIGHTS[0], approvals=(), reason=reason)
+    if leg.percent and progress.held_ms < hold_ms:
+        return leg
+    if leg.percent == FULL:
+        return replace(leg, stage=RegionStage.DONE)
+    rung = next(one for one in RAMP_WEIGHTS if one > leg.percent)
+    if (rung in gates or leg.reason) and rung not in {one.percent for one in leg.approvals}:
+        return replace(leg, awaits=rung)
+    return replace(leg, percent=rung, reason="") if in_step else leg
+
+
+def approved(rollout: RegionalRollout, region: str, approval: Approval) -> RegionalRollout:
+    """Approves the weight that awaits approval. It is idempotent, and raises Conflict for any other weight."""
+    leg = next((one for one in rollout.legs if one.region == region), None)
+    if leg is not None and approval.percent in {one.percent for one in leg.approvals}:
+        return rollout
+    if leg is None or not leg.awaits or leg.awaits != approval.percent:
+        raise Conflict(
+            "upgrade.not_awaited",
+            f"nothing waits for an approval of {approval.percent} % for region {region[:64]}",
+            hint="`dwctl upgrade regions status` shows what does",
+        )
+    return rollout.with_leg(replace(leg, awaits=0, approvals=(*leg.approvals, approval)))

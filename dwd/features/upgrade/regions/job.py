@@ -1,0 +1,262 @@
+"""The job "upgrade.regions" takes one region at a time: it moves traffic away, upgrades, and moves traffic back.
+
+The stored rollout is the desired state, and every poll resends it to the region. So any runner can resume anywhere.
+Invariant: the job lowers the weight of one region at a time, and restores it however the job ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TypeVar, assert_never
+
+from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
+from dwd.base.ids import job_name
+from dwd.base.json_form import from_json
+from dwd.base.regions import Region
+from dwd.base.units import format_duration
+from dwd.features.upgrade.core.values import Phase
+from dwd.features.upgrade.regions.agent import RegionAgent
+from dwd.features.upgrade.regions.core.claims import SUPERSEDED, takers
+from dwd.features.upgrade.regions.core.spec import RolloutSpec, parse_rollout_spec
+from dwd.features.upgrade.regions.core.traffic_ramp import advance_ramp
+from dwd.features.upgrade.regions.core.values import (
+    FULL,
+    REGIONS,
+    UPGRADED,
+    RegionalRollout,
+    RegionProgress,
+    RegionStage,
+    RegionStep,
+    Warrant,
+)
+from dwd.features.upgrade.regions.messages import (
+    AskClaimant,
+    Claimant,
+    DismissRegion,
+    PlanRegion,
+    RollRegion,
+    SteerRegion,
+)
+from dwd.features.upgrade.regions.planner import TOO_OLD, plan_rollout, region_errors
+from dwd.features.upgrade.regions.store import RolloutStore
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.job_spec import lacking
+from dwd.regions.failover.planned import CLOSE_BEHIND_MS
+from dwd.regions.membership.ports import Ask
+
+A = TypeVar("A")
+
+LOOK_SECONDS = 2.0
+LEAVE_SECONDS_MAX = 60
+"""Clients get as long to leave as a weight is held, but no longer than this. DNS needs that much."""
+
+
+class RegionsKind:
+    """Implements `JobKind`. It runs in any region."""
+
+    name = REGIONS
+
+    def __init__(self, agent: RegionAgent, rollouts: RolloutStore, failover: FailoverContext) -> None:
+        self._agent, self._rollouts, self._failover = agent, rollouts, failover
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        spec = parse_rollout_spec(arguments)
+        for row in self._failover.meta.view.live_jobs():
+            if row.kind == REGIONS:
+                message = f"{row.asked_by} has started an upgrade of regions, as {job_name(row.job)}"
+                raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade regions status`")
+        return await plan_rollout(spec, self._agent, self._failover, force=force)
+
+    async def run(self, job: RunningJob) -> None:
+        trip = self._trip(job)
+        try:
+            await (trip.travel(trip.regions[job.step - 1]) if job.step else trip.claim())
+        except DwError as error:
+            if not error.retryable and error.code != FENCED:
+                await trip.end(error.message)
+            raise
+
+    async def verify(self, job: RunningJob) -> None:
+        trip = self._trip(job)
+        await trip.end("")
+        upgraded = ", ".join(trip.regions)
+        job.conclude(f"upgraded to {trip.target}: {upgraded}; each region is finalised by itself")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await self._trip(job).end("the job was cancelled")
+
+    def _trip(self, job: RunningJob) -> _RolloutRun:
+        return _RolloutRun(job, self._agent, self._rollouts, self._failover)
+
+
+class _RolloutRun:
+    """One runner's work on one job."""
+
+    def __init__(self, job: RunningJob, agent: RegionAgent, rollouts: RolloutStore, failover: FailoverContext) -> None:
+        self._job, self._agent, self._rollouts, self._failover = job, agent, rollouts, failover
+        self._spec: RolloutSpec = parse_rollout_spec(job.arguments)
+        self._planned = replace(from_json(RegionalRollout, job.plan.details), job=job.id)
+        self.target, self.regions = self._spec.target, [leg.region for leg in self._planned.legs]
+        self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
+
+    async def claim(self) -> None:
+        """All are claimed first, so that no job of another region takes the clients from a second one."""
+        await self._rollouts.open(self._job, self._planned)
+        for name in self.regions:
+            await self._ask(name, SteerRegion(warrant=self._warrant))
+
+    async def travel(self, name: str) -> None:
+        """Returns once the region is done. Raises Conflict if it went back."""
+        leg = await self._leg(name)
+        while leg.stage is not RegionStage.DONE:
+            progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=leg.percent))
+            if progress.phase == Phase.ROLLED_BACK:
+                message = f"region {name} was rolled back: {progress.reason}"
+                raise Conflict("upgrade.rolled_back", message, hint=f"see `dwctl upgrade status` in {name}")
+            blocker = await self._look(leg, progress)
+            await self._job.report(blocker=blocker)
+            if blocker:
+                await self._job.wait(LOOK_SECONDS)
+            leg = await self._leg(name)
+
+    async def end(self, reason: str) -> None:
+        """Ends all claims. It insists only with a region that may lack its clients."""
+        rollout = await self._rollouts.of(self._job.id)
+        for leg in rollout.legs if rollout else ():
+            begun = leg.stage not in {RegionStage.WAITING, RegionStage.DONE, RegionStage.FAILED}
+            try:
+                await self._ask(leg.region, DismissRegion(warrant=self._warrant))
+            except DwError as error:
+                if error.retryable and begun and not leg.in_place:
+                    raise
+            if begun:
+                await self._note(leg, stage=RegionStage.FAILED, reason=reason)
+
+    async def _look(self, leg: RegionStep, progress: RegionProgress) -> str:
+        """Moves the leg on if it can. Else returns what it waits for."""
+        match leg.stage:
+            case RegionStage.WAITING:
+                return await self._begin(leg, progress)
+            case RegionStage.LEAVING:
+                if progress.held_ms < 1000 * min(self._spec.hold_seconds, LEAVE_SECONDS_MAX):
+                    return f"the clients of {leg.region} are leaving"
+                return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
+            case RegionStage.UPGRADING:
+                return await self._upgrade(leg, progress)
+            case RegionStage.RETURNING:
+                return await self._climb(leg, progress)
+            case RegionStage.DONE | RegionStage.FAILED:
+                raise Conflict("upgrade.region_failed", leg.reason, hint="start the upgrade of regions anew")
+            case _:
+                assert_never(leg.stage)
+
+    async def _begin(self, leg: RegionStep, progress: RegionProgress) -> str:
+        """Days may have passed since the plan, so the pre-flight runs again before any client is moved.
+
+        It loads every node of the region for minutes. So it is not repeated while the clients cannot leave anyway.
+        """
+        if not leg.in_place and progress.phase not in UPGRADED and (why := await self._why_clients_stay(leg.region)):
+            return why
+        if (await self._insist(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
+            return await self._note(leg, stage=RegionStage.DONE)
+        if leg.in_place:
+            return await self._note(leg, stage=RegionStage.UPGRADING)
+        return await self._why_clients_stay(leg.region) or await self._note(leg, stage=RegionStage.LEAVING, percent=0)
+
+    async def _why_clients_stay(self, name: str) -> str:
+        region, others = await self._with_takers(name)
+        if not others:
+            return f"no other region can take the clients of {name}; see `dwctl region health`"
+        if all([await self._is_anothers(other) for other in others]):
+            return f"another upgrade has claimed all regions that could take the clients of {name}"
+        return await self._lag(region, others)
+
+    async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
+        if not progress.phase and not progress.rolls:
+            await self._insist(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
+        if progress.phase not in UPGRADED:
+            return _rolling(leg.region, progress)
+        return await self._note(
+            leg, stage=RegionStage.DONE if leg.in_place else RegionStage.RETURNING, percent=leg.percent
+        )
+
+    async def _climb(self, leg: RegionStep, progress: RegionProgress) -> str:
+        if progress.phase not in UPGRADED:
+            return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
+        hold_ms, gates = 1000 * self._spec.hold_seconds, self._spec.gates
+        lag = ""
+        if advance_ramp(leg, progress, hold_ms=hold_ms, gates=gates, in_step=True).percent > leg.percent:
+            region, others = await self._with_takers(leg.region)
+            for other in others:
+                lag = lag or await self._lag(other, [region])
+
+        def climb(now: RegionStep) -> RegionStep:
+            """An approval that came meanwhile waits for the next look, which asks about the lag."""
+            return advance_ramp(now, progress, hold_ms=hold_ms, gates=gates, in_step=not lag and now == leg)
+
+        if await self._rollouts.change_leg(self._job, leg.region, climb) != leg:
+            return ""
+        if leg.awaits:
+            command = f"dwctl upgrade regions approve {leg.region} {leg.awaits}"
+            return f"an approval: `{command}`{leg.reason and '; '}{leg.reason}"
+        return lag or f"{leg.region} is held at {leg.percent} % for {format_duration(hold_ms / 1000)}"
+
+    async def _is_anothers(self, region: Region) -> bool:
+        """Two jobs may name different regions. Each claims before it asks, so at least one of them sees the other."""
+        try:
+            claimant = await self._ask(region.name, AskClaimant())
+        except SafetyRefused as error:
+            if error.code != TOO_OLD:
+                raise
+            return False
+        own = (await self._failover.paxos.federation(deadline=self._failover.soon())).own
+        return claimant not in {Claimant(), Claimant(region=own.name, job=self._job.id)}
+
+    async def _lag(self, source: Region, targets: Sequence[Region]) -> str:
+        """Clients that move should find what they wrote. Returns what they would miss, unless that is very little."""
+        charter = await self._failover.charter()
+        found = await self._failover.gate.standing(
+            charter, source, *targets, without_parked=True, without_accounts=True
+        )
+        return f"{source.name} has yet to deliver {lacking(found)}" if found.arrears.age_ms > CLOSE_BEHIND_MS else ""
+
+    async def _with_takers(self, name: str) -> tuple[Region, list[Region]]:
+        matrix = await self._failover.matrix()
+        region = matrix.federation.charter.named(name)
+        return region, takers(matrix, region)
+
+    async def _insist(self, name: str, request: Ask[A]) -> A:
+        """Has the job wait for a pre-flight that fails: an operator can mend that, or cancel."""
+        try:
+            return await self._ask(name, request)
+        except SafetyRefused as error:
+            raise Unavailable(error.code, error.message, hint=error.hint) from error
+
+    async def _ask(self, name: str, request: Ask[A]) -> A:
+        region = (await self._failover.charter()).named(name)
+        try:
+            with region_errors(region):
+                return await self._agent.ask(region, request)
+        except Conflict as error:
+            if error.code == SUPERSEDED:
+                await self._job.report(flush=True)  # raises if this runner is the stale one, and not its job
+            raise
+
+    async def _leg(self, name: str) -> RegionStep:
+        return (await self._rollouts.of(self._job.id) or self._planned).leg(name)
+
+    async def _note(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
+        """Returns no blocker, so that the next look follows at once."""
+        entered = RegionStep(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
+        kept = () if stage is RegionStage.UPGRADING else leg.approvals
+        await self._rollouts.change_leg(self._job, leg.region, lambda _: replace(entered, approvals=kept))
+        return ""
+
+
+def _rolling(name: str, progress: RegionProgress) -> str:
+    if progress.phase == Phase.STOPPED:
+        return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back there"
+    return f"the upgrade of {name}: {progress.phase or 'starting'}"

@@ -1,0 +1,63 @@
+"""What the region that runs an upgrade of regions asks the others, and itself."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.features.upgrade.regions.core.values import RegionProgress, Warrant
+from dwd.meta.core.control.job_rows import JobArgument
+from dwd.regions.membership.ports import Ask
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionPlan:
+    """What a region that could be upgraded now says to that."""
+
+    upgraded: bool = False
+    """It runs the release already."""
+    warnings: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PlanRegion(Ask[RegionPlan]):
+    """Has a region plan "upgrade.roll" with these arguments. It raises what its pre-flight raises."""
+
+    arguments: tuple[JobArgument, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SteerRegion(Ask[RegionProgress]):
+    """Claims a region for a job, and sets its weight unless `percent` is None."""
+
+    warrant: Warrant
+    percent: int | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RollRegion(Ask[RegionProgress]):
+    """Has a region start "upgrade.roll", unless it has done so since it was claimed."""
+
+    warrant: Warrant
+    arguments: tuple[JobArgument, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DismissRegion(Ask[RegionProgress]):
+    """Ends the claim of a job, which gives the region its full weight. Another job's claim stays."""
+
+    warrant: Warrant
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Claimant:
+    """The job that has claimed a region, and the region that runs it. Both are empty where there is none."""
+
+    region: str = ""
+    job: int = 0
+    series: str = field(default="", compare=False)
+    """The series that the answering region is finalised at. Release 1.1 does not say."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskClaimant(Ask[Claimant]):
+    """Asks a region who has claimed it."""

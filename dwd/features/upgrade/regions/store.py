@@ -1,0 +1,100 @@
+"""Stores the regional rollouts that this region has run, as records in the control group named after their jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import assert_never
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import NotFound
+from dwd.features.upgrade.regions.core.traffic_ramp import approved
+from dwd.features.upgrade.regions.core.values import Approval, RegionalRollout, RegionStage, RegionStep
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.fencing import Fence
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import Kept, RecordBackend, Records, numbered, until_uncontended
+
+KIND = "upgrade.itinerary"
+KEPT_MAX = 20
+
+
+class RolloutStore:
+    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
+
+    def __init__(self, meta: RecordBackend, clock: Clock) -> None:
+        self._clock = clock
+        self._records = Records(KIND, RegionalRollout, meta=meta, clock=clock)
+
+    async def newest(self) -> RegionalRollout | None:
+        return next(reversed([kept.value async for kept in self._records.each()]), None)
+
+    async def of(self, job: int) -> RegionalRollout | None:
+        found = await self._records.find(numbered(job))
+        return found.value if found else None
+
+    async def open(self, job: RunningJob, rollout: RegionalRollout) -> None:
+        """Adds the rollout, unless the job has already done so."""
+        if await self.of(job.id) is None:
+            await self._records.put(numbered(job.id), rollout, expected=ABSENT, fence=job.fence)
+        await self._records.trim(KEPT_MAX, fence=job.fence)
+
+    async def change_leg(self, job: RunningJob, region: str, change: Callable[[RegionStep], RegionStep]) -> RegionStep:
+        """Applies `change` to a region's step, and stores the result together with its event."""
+        kept = await self._change(job.id, region, lambda old: old.with_leg(change(old.leg(region))), job.fence)
+        return kept.leg(region)
+
+    async def approve(self, region: str, percent: int, *, by: str) -> RegionalRollout:
+        """Approves a weight in the newest rollout. Raises NotFound, and Conflict unless it awaits approval."""
+        newest, approval = await self.newest(), Approval(percent=percent, by=by, unix_ms=self._clock.unix_ms())
+        return await self._change(
+            newest.job if newest else 0, region, lambda old: approved(old, region, approval), None
+        )
+
+    async def _change(
+        self, job: int, region: str, change: Callable[[RegionalRollout], RegionalRollout], fence: Fence | None
+    ) -> RegionalRollout:
+        async def attempt() -> RegionalRollout:
+            if (kept := await self._records.find(numbered(job))) is None:
+                hint = "ask the region in which it was started"
+                raise NotFound("upgrade.no_itinerary", "no upgrade of regions was started here", hint=hint)
+            if (new := change(kept.value)) != kept.value:
+                event = _event(kept, new.leg(region))
+                await self._records.put(kept.name, new, expected=kept.revision, event=event, fence=fence)
+            return new
+
+        return await until_uncontended(KIND, attempt)
+
+
+def _event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
+    old, by = before.value.leg(leg.region), ""
+    if leg.awaits:
+        kind, text = "held", f"waits for an approval of {leg.awaits} %{leg.reason and ': '}{leg.reason}"
+    elif len(leg.approvals) > len(old.approvals):
+        kind, text, by = "approved", f"may get {leg.approvals[-1].percent} % of its clients", leg.approvals[-1].by
+    else:
+        kind, text = _told(leg, before.value.target)
+    return RecordEvent(
+        kind=f"upgrade.region_{kind}",
+        text=f"Region {leg.region} {text}",
+        about=(subjects.job(before.value.job),),
+        severity=Severity.WARNING if leg.reason and not by else Severity.INFO,
+        by=by,
+        key=f"{KIND}/{before.value.job}/{before.revision}",
+    )
+
+
+def _told(leg: RegionStep, target: str) -> tuple[str, str]:
+    """Returns the suffixes of the event's kind and of its text."""
+    match leg.stage:
+        case RegionStage.WAITING | RegionStage.LEAVING | RegionStage.RETURNING:
+            return "shifted", f"gets {leg.percent} % of its clients"
+        case RegionStage.UPGRADING:
+            return "rolling", f"is being upgraded to {target}"
+        case RegionStage.DONE:
+            return "done", f"runs {target}"
+        case RegionStage.FAILED:
+            return "failed", f"has left the upgrade to {target}: {leg.reason}"
+        case _:
+            assert_never(leg.stage)

@@ -1,0 +1,50 @@
+"""Tells load balancers which share of its usual clients this region should get.
+
+It reads this node's copy of control, so it answers at once, and also without a quorum.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.upgrade.core.values import Phase
+from dwd.features.upgrade.regions.agent import CONSENTS
+from dwd.features.upgrade.regions.core.claims import takers, upgrade_of
+from dwd.features.upgrade.regions.core.values import FULL, Claim, Consent
+from dwd.features.upgrade.store import UpgradeStore
+from dwd.meta.client import MetaClient
+from dwd.meta.codec import decode_value
+from dwd.meta.core.control.replication.commands import GetOutlook
+from dwd.meta.records import Records
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.reports import Outlook
+
+READ_SECONDS = 1.0
+
+
+class Weight:
+    """It holds no state."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
+        self._upgrades = UpgradeStore(meta, clock)
+
+    async def percent(self) -> int:
+        """Returns what was ordered, but the full weight while no other region can take the clients."""
+        view = self._meta.view
+        if view.topology_or_none() is None or (federation := view.federation()) is None:
+            return FULL
+        claim = next((kept.value.live_claim for kept in self._consents.known(view)), None)
+        if claim is None or claim.percent == FULL or self._went_back(claim):
+            return FULL
+        row = await self._meta.read_nearby(CONTROL_GROUP, GetOutlook(), deadline=self._clock.monotonic() + READ_SECONDS)
+        outlook = replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
+        return claim.percent if takers(Matrix(federation, outlook), federation.own) else FULL
+
+    def _went_back(self, claim: Claim) -> bool:
+        """It does not wait for the job: after a rollback there may be no node left that could tell the balancers."""
+        upgrade = upgrade_of(claim, self._upgrades.known(self._meta.view))
+        return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -1,0 +1,207 @@
+"""The job "upgrade.rollback" brings every node back to the release that it ran before the newest upgrade.
+
+    take the upgrade over     a job that still rolls is cancelled
+    lower the active version  only after finalising; migrations run backward
+    roll back                 nodes that are down or have failed come first, and the others follow in waves
+
+It takes no arguments. All data that was written meanwhile stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.ids import JobId, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.releases import SERIES, Release, skips_a_series
+from dwd.base.units import first_few
+from dwd.features.upgrade import abort
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.arguments import bad_arguments
+from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, Upgrade
+from dwd.features.upgrade.ports import Downgrader
+from dwd.features.upgrade.preflight import inspect_nodes
+from dwd.features.upgrade.rollout import FIRST_RUNNER
+from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.job_rows import JobWish
+from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.runtime.concurrency import for_each_concurrent
+
+TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
+ASKED_AT_ONCE = 64
+FINALIZED = "(finalised at dwd "
+"""Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Details:
+    number: int
+    lowers: bool
+    forced: bool
+
+
+class RollbackKind:
+    name = ROLLBACK
+
+    def __init__(self, parts: UpgradeContext, way_back: Downgrader) -> None:
+        self._parts, self._book, self._way_back = parts, parts.book, way_back
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        if arguments:
+            raise bad_arguments("a rollback takes no arguments", "it goes back on the newest upgrade")
+        upgrade = await self._book.require_newest()
+        _require_not_back(upgrade)
+        _require_neighbours(upgrade)
+        await self._require_no_finalizing(upgrade)
+        lowers = is_raised(upgrade)
+        lowering = await self._lowering(upgrade) if lowers else ()
+        await self._require_installed(upgrade)
+        if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
+            await self._require_known_settings(upgrade)
+        last = f"{upgrade.source} cannot run this job, so the last node changes after the job has ended"
+        return JobPlan(
+            steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
+            lines=(
+                f"every node from {upgrade.order.target} back to {upgrade.source}; what was written meanwhile stays",
+                *lowering,
+                *((last,) if Release.parse(upgrade.source) < FIRST_RUNNER else ()),
+            ),
+            warnings=("forced: nodes leave although writes may fail, and nobody waits for repair",) if force else (),
+            total=len(self._parts.meta.view.topology().nodes),
+            unit="nodes",
+            details=to_json(Details(number=upgrade.number, lowers=lowers, forced=force)),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        details = from_json(Details, job.plan.details)
+        if job.step_name == TAKE_OVER:
+            await self._take_over(job, details)
+            return
+        async with abort.stopping_on_error(self._parts, job):
+            upgrade = await abort.held(self._parts, job)
+            if job.step_name == WAVES:
+                await abort.roll_back(self._parts, job, upgrade, forced=details.forced)
+            elif upgrade.lowering:
+                await self._way_back.go_back(job, _version(upgrade.source))
+                await abort.keep(self._parts, job, replace(upgrade, lowering=False))
+
+    async def verify(self, job: RunningJob) -> None:
+        upgrade = await abort.held(self._parts, job)
+        if upgrade.straggler is None:
+            job.conclude(f"every node runs {upgrade.source} again")
+        else:
+            job.conclude(f"{upgrade.straggler.node} now changes to {upgrade.source}, as all other nodes have")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await abort.cancelled(self._parts, job)
+
+    async def _take_over(self, job: RunningJob, details: Details) -> None:
+        """The other job is cancelled first, so that its runner is fenced before any node moves."""
+        seen, own = await self._book.require_newest(), await self._parts.live_job(job.id)
+        if seen.job == job.id:
+            return
+        await self._require_no_finalizing(seen)
+        if details.lowers:  # finalising may have gone on since the plan, and no verb leads forward from a rollback
+            await self._lowering(seen)
+        if seen.number == details.number and await self._parts.live_job(seen.job):
+            await _cancel(job, JobId(seen.job))
+
+        def change(old: Upgrade) -> Upgrade:
+            _require_not_back(old)
+            if old.job != seen.job or is_raised(old) != details.lowers:
+                raise Conflict("job.plan_changed", "the upgrade has moved on since the plan", hint="look at it anew")
+            reason = f"{own.asked_by if own else 'an operator'} asked for it"
+            return replace(
+                old, phase=Phase.ROLLING_BACK, job=job.id, going_back=True, lowering=details.lowers, reason=reason
+            )
+
+        await self._book.change(details.number, change, fence=job.fence)
+
+    async def _lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
+        """Returns what lowering the version does. Raises SafetyRefused where it cannot be done.
+
+        A node on a third release is not taken back, and one of a later series could not even start afterwards.
+        """
+        nodes, known = (await self._parts.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
+        if others := sorted(name for name, one in nodes.items() if one.release not in known):
+            message = f"the upgrade was to {upgrade.order.target}, and {first_few(others)} changed its release since"
+            hint = f"bring every node to {upgrade.order.target} first: `dwd slot activate`"
+            raise SafetyRefused("upgrade.overtaken", message, hint=hint)
+        return await self._way_back.way_back(_version(upgrade.source))
+
+    async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
+        row = await self._parts.live_job(upgrade.job)
+        if row is not None and row.kind == FINALIZE:
+            hint = f"wait for it, or cancel it: `dwctl job watch {job_name(row.job)}`"
+            raise Conflict("upgrade.finalizing", "the upgrade is being finalised", hint=hint)
+
+    async def _require_installed(self, upgrade: Upgrade) -> None:
+        """Nobody should learn after half the nodes that a slot was pruned, or after lowering that there are none."""
+        if upgrade.order.method is not Method.SLOTS:
+            return
+        switcher, source = self._parts.switcher(Method.SLOTS), Release.parse(upgrade.source)
+        has_it: dict[str, bool] = {}
+
+        async def ask(row: NodeRow) -> None:
+            with suppress(DwError):  # a rollback is often wanted because a node is silent
+                if (found := await switcher.look(row)) is not None:
+                    has_it[row.name] = source in found.installed
+
+        await for_each_concurrent(self._parts.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
+        if not has_it:
+            hint = "run the nodes by `dwd slot run` (docs/how-to/install-a-release-in-a-slot.md)"
+            raise SafetyRefused("upgrade.no_supervisor", "no supervisor answers, so no node can go back", hint=hint)
+        if lacking := [name for name, has in has_it.items() if not has]:
+            hint = "install it there: `dwd slot install`"
+            raise SafetyRefused(
+                "upgrade.not_installed", f"{upgrade.source} is not on {first_few(sorted(lacking))}", hint=hint
+            )
+
+    async def _require_known_settings(self, upgrade: Upgrade) -> None:
+        """`dwd migrate` may have renamed some. The last node would find that out when no job is left to resume."""
+        if upgrade.order.method is not Method.SLOTS:
+            return
+        rows, source = self._parts.meta.view.topology().nodes, Release.parse(upgrade.source)
+        for site in await inspect_nodes(rows, source, self._parts.switcher(Method.SLOTS), fetches=False):
+            found = site.fitness.faults if site.fitness else ()
+            if faults := [one for one in found if FINALIZED not in one]:
+                hint = (
+                    "mend dwd.toml there; where `dwd migrate` has renamed keys, docs/versions.md has the former names"
+                )
+                raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
+
+
+async def _cancel(job: RunningJob, other: JobId) -> None:
+    try:
+        await job.control(AskJob(job=other, wish=JobWish.CANCEL))
+    except Conflict as error:
+        if error.code != "job.over":
+            raise
+
+
+def _require_not_back(upgrade: Upgrade) -> None:
+    if upgrade.phase is Phase.ROLLED_BACK:
+        message = f"the upgrade to {upgrade.order.target} was rolled back already"
+        hint = "see `dwctl upgrade history`; nodes that were switched by hand since also go back by hand"
+        raise Conflict("upgrade.back_already", message, hint=hint)
+
+
+def _require_neighbours(upgrade: Upgrade) -> None:
+    """Nodes go back one by one, so both releases would run side by side."""
+    if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
+        message = f"the upgrade skipped a series, and {upgrade.source} cannot run beside {upgrade.order.target}"
+        hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
+        raise SafetyRefused("release.skipped", message, hint=hint)
+
+
+def is_raised(upgrade: Upgrade) -> bool:
+    """Returns whether going back has to lower the active version."""
+    return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
+
+
+def _version(release: str) -> int:
+    return next(one.version for one in SERIES if one.name == Release.parse(release).series)

@@ -1,0 +1,55 @@
+"""Prevents a rollback from leaving data that the earlier release would misread or never clean up."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
+from dwd.features.audit.retention.archive import VAULT_KIND, ArchiveState
+from dwd.features.backup.capture import deleted_buckets
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.restore import attempts
+from dwd.features.upgrade.ports import Downgrader
+from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.meta.core.migrations.commands import IRREVERSIBLE
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.deleted_keys import KIND as DELETED_KEYS
+from dwd.objects.revoked_links import REVOKED_LINKS
+
+
+@dataclass(frozen=True, slots=True)
+class RollbackGuard:
+    """Wraps the rollback of migrations with these checks and cleanups."""
+
+    migrations: Downgrader
+    dr: DrContext
+
+    async def way_back(self, version: int) -> tuple[str, ...]:
+        lines = await self.migrations.way_back(version)
+        if version >= RENEWAL_VERSION:
+            return lines
+        if barred := [why async for why in self._unreadable()]:
+            message = f"{'; '.join(barred)}, which earlier releases cannot read"
+            hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
+            raise SafetyRefused(IRREVERSIBLE, message, hint=hint)
+        revoked = self.dr.meta.view.has_records(REVOKED_LINKS)
+        return (*lines, "shared links that were revoked work again until they expire") if revoked else lines
+
+    async def go_back(self, job: RunningJob, version: int) -> None:
+        await self.way_back(version)
+        if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
+            await attempts.end_all(self.dr)
+        await self.migrations.go_back(job, version)
+        if version < deleted_buckets.VERSION and self.dr.meta.view.has_records(DELETED_KEYS):
+            await deleted_buckets.deleted_keys(self.dr).records.trim(0)
+
+    async def _unreadable(self) -> AsyncIterator[str]:
+        async for key in self.dr.records(KEY_KIND, BootstrapState).each():
+            if key.value.former:
+                yield "the audit trail has a rotated key"
+        async for vault in self.dr.records(VAULT_KIND, ArchiveState).each():
+            if vault.value.branches:
+                yield "the sealed audit trail has a new folder since a recovery or a restart"

@@ -1,0 +1,190 @@
+"""Moves the cluster's nodes, wave by wave, to the target release of an upgrade or back to its source.
+
+Invariant: a wave begins only when no node upgrade is in progress, and the cluster can work without the wave's nodes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from dwd.base.errors import DwError
+from dwd.base.releases import Release
+from dwd.base.units import first_few, format_duration
+from dwd.features.slo.core.burns import breach
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.preflight import Check
+from dwd.features.upgrade.core.snapshot import (
+    ClusterSnapshot,
+    NodeSnapshot,
+    no_quorum,
+    not_caught_up,
+    not_healthy,
+    not_redundant,
+)
+from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Straggler, Upgrade
+from dwd.features.upgrade.core.waves import next_wave
+from dwd.features.upgrade.node_upgrader import PATIENCE_SECONDS, NodeUpgrader, poll_seconds
+from dwd.meta.jobs.kinds import RunningJob
+
+FIRST_RUNNER = Release(1, 1, 0)
+"""No earlier release can run the job of an upgrade."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutFailure:
+    """Why a rollout did not complete. `ours` is true if the new release may be the cause."""
+
+    reason: str
+    ours: bool = True
+
+
+class Rollout:
+    """One runner's rollout in one direction. A forced rollback continues even if writes or redundancy suffer."""
+
+    def __init__(
+        self, parts: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
+    ) -> None:
+        self._parts, self._cluster, self._job, self._upgrade = parts, parts.cluster, job, upgrade
+        self._back, self._forced = back, forced
+        self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
+        self._upgrader = NodeUpgrader(parts, job, upgrade, back=back, heals=not forced, holdup=self._holdup)
+        self.straggler: Straggler | None = None
+        """This node, where the way back has ended with it still on the target."""
+
+    async def run(self, only: str = "") -> RolloutFailure | None:
+        """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
+        free_at = self._parts.clock.monotonic()
+        while True:
+            passages, snapshot = await self._upgrader.passages(), await self._cluster.snapshot()
+            passages = {name: one for name, one in passages.items() if name in snapshot.nodes}
+            if under_way := [one for one in passages.values() if one.under_way]:
+                await self._upgrader.finish(under_way)
+                free_at = self._parts.clock.monotonic()
+                continue
+            lost = self._lost(passages, snapshot)
+            if trouble := await self._trouble({n: one for n, one in passages.items() if n not in lost}, snapshot):
+                return trouble
+            forth = await self._forth() if self._back else passages
+            pending = self._pending(snapshot, passages, forth)
+            await self._job.report(done=len(snapshot.nodes) - len(pending), total=len(snapshot.nodes))
+            if not (pending := (pending & {only} if only else pending) - lost.keys()):
+                return self._failure(lost)
+            wave, blocker = await self._wave(snapshot, pending, forth)
+            if self._stays(wave[0]) and (trouble := self._failure(lost)):
+                return trouble  # one node must remain that can roll the lost nodes back
+            if not blocker and self._stays(wave[0]):
+                self.straggler = await self._as_straggler(wave[0])
+                return None
+            if not blocker:
+                await self._upgrader.begin(wave, short=0 if self._redundant else snapshot.short or 0)
+            elif (waited := self._parts.clock.monotonic() - free_at) > PATIENCE_SECONDS:
+                return RolloutFailure(reason=f"after {format_duration(PATIENCE_SECONDS)}, {blocker}", ours=False)
+            else:
+                await self._job.report(blocker=blocker)
+                await self._job.wait(poll_seconds(snapshot, waited))
+
+    async def failure(self) -> RolloutFailure | None:
+        """Returns the failure of a node that this job has recorded, if there is one."""
+        return self._failure(await self._upgrader.passages())
+
+    async def fail(self, name: str, reason: str) -> RolloutFailure:
+        """Records that a node failed after it had completed its switch."""
+        if (passage := (await self._upgrader.passages()).get(name)) is None:  # it was removed before its turn
+            return RolloutFailure(reason=f"{name} failed: {reason}")
+        return _trouble_of(await self._upgrader.fail(passage, reason))
+
+    def _failure(self, passages: Mapping[str, NodeUpgrade]) -> RolloutFailure | None:
+        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
+        return next(map(_trouble_of, failed), None)
+
+    def _lost(self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot) -> dict[str, NodeUpgrade]:
+        """Returns the failures of nodes that stay down. With force, they do not block the rollback of the others."""
+        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
+        return {one.node: one for one in failed if self._forced and snapshot.nodes[one.node].is_down}
+
+    async def _trouble(self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot) -> RolloutFailure | None:
+        if (trouble := self._failure(passages)) or self._back or not passages:
+            return trouble
+        for name, one in passages.items():
+            runs = snapshot.nodes[name].release
+            is_again = runs == self._upgrade.source and one.job != self._job.id  # resuming asks for another try
+            if one.stage is Stage.DONE and runs not in {"", one.release} and not is_again:
+                return await self.fail(name, f"it runs {runs} again")
+        burning = breach(await self._cluster.burns(self._upgrade.judged_since))
+        return RolloutFailure(reason=burning) if burning else None
+
+    def _pending(
+        self, snapshot: ClusterSnapshot, passages: Mapping[str, NodeUpgrade], forth: Mapping[str, NodeUpgrade]
+    ) -> set[str]:
+        """Returns the nodes still to switch. A node that an operator put on a third release is not rolled back."""
+        left = {name for name in snapshot.nodes if name not in passages or passages[name].stage is not Stage.DONE}
+        if not self._back:
+            return left | {name for name, one in snapshot.nodes.items() if one.release == self._upgrade.source}
+        running = {name for name, one in snapshot.nodes.items() if one.release == self._upgrade.order.target}
+        touched = {name for name in left & forth.keys() if snapshot.nodes[name].release in {"", self._upgrade.source}}
+        return running | touched
+
+    async def _wave(
+        self, snapshot: ClusterSnapshot, pending: Collection[str], forth: Mapping[str, NodeUpgrade]
+    ) -> tuple[list[NodeSnapshot], str]:
+        """Returns the next wave, and why it has to wait."""
+        nodes, order = [snapshot.nodes[name] for name in sorted(pending)], self._upgrade.order
+        # These cost the cluster nothing more: they need no restart, or the upgrade has left them down.
+        if free := [
+            one for one in nodes if one.release == self._upgrader.release or (one.is_down and one.name in forth)
+        ]:
+            return free, ""
+        others = [one.name for one in nodes if not self._stays(one)] or list(pending)
+        failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
+        sequence, goal = self._parts.sequence(order.method, back=self._back), self._cluster.weakest_goal()
+        if self._back and not failed and sequence is None:  # beside a broken node, no other may be spared
+            failed = [one.name for one in nodes if one.name in others and _is_broken(snapshot, one)]
+        wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
+        while len(wave) > 1 and (not_healthy(snapshot) or await self._objection(wave, forced=False)):
+            wave = wave[: len(wave) // 2]
+        return wave, await self._holdup(snapshot, wave, ())
+
+    async def _holdup(self, snapshot: ClusterSnapshot, wave: Sequence[NodeSnapshot], gone: Collection[str]) -> str:
+        """Returns why the wave may not stop now. The nodes in `gone` have already been switched."""
+        names = {one.name for one in wave}
+        why = not_healthy(snapshot, apart=gone) or (not_redundant(snapshot) if self._redundant and not gone else "")
+        # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
+        if self._back or not why:
+            if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
+                why = await self._objection(wave, forced=self._forced or not why or await self._has_failed(names))
+            else:  # the operator has accepted what one restart costs, but not what two at once do
+                silent = [name for name in snapshot.silent() if name not in names]
+                why = f"no answer from {first_few(silent)}" if silent and not self._forced else ""
+                if Check.QUORUM not in self._upgrade.order.waived:
+                    why = why or no_quorum(snapshot, names)
+        return why and f"{first_few(sorted(names))} cannot leave: {why}"
+
+    async def _has_failed(self, names: Collection[str]) -> bool:
+        """Detects a failed node, so that the rollout does not wait for a repair which that node blocks."""
+        return any(one.stage is not Stage.DONE for name, one in (await self._forth()).items() if name in names)
+
+    async def _objection(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
+        return "; ".join(await self._cluster.objections([one.row.node for one in wave], forced=forced))
+
+    def _stays(self, node: NodeSnapshot) -> bool:
+        """Returns whether the node must keep its release for now, so that one node can still finish the job."""
+        return self._back and node.row.node == self._parts.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
+
+    async def _as_straggler(self, node: NodeSnapshot) -> Straggler:
+        installation = None
+        with suppress(DwError):
+            installation = await self._parts.switcher(self._upgrade.order.method).look(node.row)
+        return Straggler(node=node.name, switched_unix_ms=installation.switched_unix_ms if installation else None)
+
+    async def _forth(self) -> dict[str, NodeUpgrade]:
+        return {one.node: one for one in await self._parts.book.passages(self._upgrade.number) if not one.back}
+
+
+def _is_broken(snapshot: ClusterSnapshot, node: NodeSnapshot) -> bool:
+    return node.answers and bool(not_caught_up(snapshot, node, {}))
+
+
+def _trouble_of(passage: NodeUpgrade) -> RolloutFailure:
+    return RolloutFailure(reason=f"{passage.node} failed: {passage.reason}")

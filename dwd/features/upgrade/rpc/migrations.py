@@ -1,0 +1,64 @@
+"""Implements the client and server of the gRPC service "Migrating". `dwd.api.plugins.access` lets only nodes call it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import grpc
+
+from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.features.upgrade.migrations.local import LocalMigrations
+from dwd.features.upgrade.migrations.ports import CALL_SECONDS, LONG_SECONDS, HeldGroup, NodeVersions
+from dwd.meta.store.dry_run import DryRunResult
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.upgrade.v1 import migrating_pb2 as pb
+from dwd.pb.upgrade.v1 import migrating_pb2_grpc
+
+
+class GrpcMigrating:
+    """Implements `dwd.features.upgrade.migrations.ports.MigratingNodes`. This node is asked over the wire like any
+    other.
+    """
+
+    def __init__(self, channels: Channels) -> None:
+        self._channels = channels
+
+    async def tell(self, node: NodeId) -> NodeVersions:
+        told = await call(self._stub(node).TellVersions, pb.TellVersionsRequest(), seconds=CALL_SECONDS, mutation=False)
+        held = (HeldGroup(group=GroupId(one.group), version=one.version, leads=one.leads) for one in told.groups)
+        return NodeVersions(checksums=dict(told.checksums), groups=tuple(held))
+
+    async def rehearse(self, node: NodeId, group: GroupId, version: int) -> DryRunResult:
+        request = pb.RehearseRequest(group=group, version=version)
+        done = await call(self._stub(node).Rehearse, request, seconds=LONG_SECONDS, mutation=False)
+        return DryRunResult(rows=done.rows, seconds=done.seconds, fault=done.fault)
+
+    async def cut_logs(self, node: NodeId, marks: Mapping[GroupId, LogIndex]) -> None:
+        request = pb.CutLogsRequest(marks={int(group): index for group, index in marks.items()})
+        await call(self._stub(node).CutLogs, request, seconds=LONG_SECONDS, mutation=False)
+
+    def _stub(self, node: NodeId) -> migrating_pb2_grpc.MigratingAsyncStub:
+        return migrating_pb2_grpc.MigratingStub(self._channels.to(node))
+
+
+class MigratingService(migrating_pb2_grpc.MigratingServicer):
+    def __init__(self, local: LocalMigrations) -> None:
+        self._local = local
+
+    def register(self, server: grpc.aio.Server) -> None:
+        migrating_pb2_grpc.add_MigratingServicer_to_server(self, server)
+
+    async def TellVersions(self, request: pb.TellVersionsRequest, context: Any) -> pb.TellVersionsReply:
+        told = self._local.tell()
+        held = [pb.HeldGroup(group=one.group, version=one.version, leads=one.leads) for one in told.groups]
+        return pb.TellVersionsReply(checksums=told.checksums, groups=held)
+
+    async def Rehearse(self, request: pb.RehearseRequest, context: Any) -> pb.RehearseReply:
+        done = await self._local.rehearse(GroupId(request.group), request.version)
+        return pb.RehearseReply(rows=done.rows, seconds=done.seconds, fault=done.fault)
+
+    async def CutLogs(self, request: pb.CutLogsRequest, context: Any) -> pb.CutLogsReply:
+        await self._local.cut_logs({GroupId(group): LogIndex(index) for group, index in request.marks.items()})
+        return pb.CutLogsReply()

@@ -1,0 +1,89 @@
+"""Takes a cluster snapshot by asking every daemon for its status. Release 1.0 supports all these calls."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, NodeSnapshot
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import DeviceState, NodeRow
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.runtime.concurrency import for_each_concurrent
+
+ASK_SECONDS = 5.0
+ASKED_AT_ONCE = 64
+_SERVING = frozenset({"active", "full", "read_only"})
+_GIVEN_UP = frozenset({DeviceState.LOST, DeviceState.RETIRED})
+
+
+async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence[GroupId]) -> ClusterSnapshot:
+    """Queries all nodes. `groups` lists every group that should exist."""
+    told: dict[NodeId, pb.NodeStatusReply] = {}
+
+    async def ask(row: NodeRow) -> None:
+        with suppress(DwError):
+            stub = admin_pb2_grpc.AdminStub(channels.to(row.node))
+            told[row.node] = await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False)
+
+    await for_each_concurrent(topology.nodes, ask, at_once=ASKED_AT_ONCE)
+    return build_snapshot(topology, groups, told)
+
+
+def build_snapshot(
+    topology: Topology, groups: Sequence[GroupId], told: Mapping[NodeId, pb.NodeStatusReply]
+) -> ClusterSnapshot:
+    """Combines the answers. If two nodes claim to lead a group, the one with the higher term wins."""
+    names = {hex_id(row.node): row.name for row in topology.nodes}
+    claims = sorted((one for reply in told.values() for one in reply.groups if _is_led(one)), key=lambda one: one.term)
+    led = {
+        GroupId(one.group): GroupSnapshot(
+            commit=one.commit_index,
+            members=frozenset(names[m.node] for m in one.members if m.node in names),
+            learners=frozenset(names[m.node] for m in one.members if m.node in names and m.role == "learner"),
+        )
+        for one in claims
+    }
+    short = {one.group: one.blocks_short for reply in told.values() for one in reply.shards if one.leads}
+    shards = [group for group in groups if group_kind(group) == "shard"]
+    wanted: dict[NodeId, list[str]] = {}
+    for device in topology.devices:
+        if device.state not in _GIVEN_UP:
+            wanted.setdefault(device.node, []).append(hex_id(device.device))
+    return ClusterSnapshot(
+        nodes={row.name: _node(row, told.get(row.node), wanted.get(row.node, [])) for row in topology.nodes},
+        groups={group: led.get(group) for group in groups},
+        short=sum(short[group] for group in shards) if all(group in short for group in shards) else None,
+    )
+
+
+def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]) -> NodeSnapshot:
+    if reply is None:
+        return NodeSnapshot(row=row)
+    states = dict.fromkeys(devices, "missing") | {one.id: one.state for one in reply.devices if one.id in devices}
+    sound = (one for one in reply.groups if not one.quarantined and all(m.state != "failed" for m in _own(one, row)))
+    return NodeSnapshot(
+        row=row,
+        release=reply.node.version,
+        uptime_seconds=reply.node.uptime_seconds,
+        memory_bytes=reply.node.memory_bytes,
+        leads=frozenset(GroupId(one.group) for one in reply.groups if _is_led(one)),
+        applied={GroupId(one.group): one.applied_index for one in sound},
+        faults=tuple(
+            f"device {one} of {row.name} is {state}" for one, state in states.items() if state not in _SERVING
+        ),
+    )
+
+
+def _is_led(group: pb.GroupInfo) -> bool:
+    """Returns whether the report comes from the leader, which alone marks a member as the leader."""
+    return any(member.state == "leader" for member in group.members)
+
+
+def _own(group: pb.GroupInfo, row: NodeRow) -> list[pb.MemberInfo]:
+    return [member for member in group.members if member.node == hex_id(row.node)]

@@ -1,0 +1,61 @@
+"""Lets operators inspect, pause and resume an upgrade. Starting one and rolling it back are ordinary jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from dwd.base.errors import Conflict
+from dwd.features.upgrade.context import UpgradeContext
+from dwd.features.upgrade.core.status import job_of
+from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, UpgradeSpec
+from dwd.features.upgrade.migrations.engine import MigrationEngine
+from dwd.features.upgrade.roll import RESUME
+from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.meta.jobs.store import JobStore
+
+START_SECONDS = 25.0
+
+
+class UpgradeService:
+    """A stateless service. Raises NotFound before the first upgrade, and whatever proposals and queries raise."""
+
+    def __init__(
+        self,
+        parts: UpgradeContext,
+        *,
+        jobs: Callable[[], JobStore],
+        findings: Callable[[UpgradeSpec], Awaitable[tuple[PreflightResult, ...]]],
+        migrations: MigrationEngine,
+    ) -> None:
+        self._parts, self._jobs, self.migrations = parts, jobs, migrations
+        self.book, self.method, self.findings = parts.book, parts.method, findings
+
+    async def job(self) -> JobRow | None:
+        """Returns the live job that holds the upgrade, or else one that has yet to take it or needs none."""
+        upgrade, other = await self.book.newest(), job_of(self._parts.meta.view.live_jobs())
+        if upgrade is not None and (row := await self._parts.live_job(upgrade.job)) is not None:
+            return row
+        return None if other is None else await self._parts.live_job(other.job)
+
+    async def pause(self) -> JobRow:
+        """Pauses the job. A switch that was already requested still completes. Raises Conflict if no job runs."""
+        if (row := await self.job()) is None:
+            upgrade = await self.book.require_newest()
+            message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
+            raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
+        return await self._jobs().ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
+
+    async def resume(self, *, by: str) -> JobRow:
+        """Resumes a paused job, or starts a new one if the last one ended early. Raises Conflict otherwise."""
+        jobs = self._jobs()
+        if (row := await self.job()) is not None:
+            return await jobs.ask(row.job, JobWish.RESUME, deadline=self._parts.deadline())
+        upgrade = await self.book.require_newest()
+        if upgrade.phase in {Phase.FINALIZED, Phase.ROLLED_BACK}:
+            message = f"there is nothing to resume: the phase is {upgrade.phase.value!r}"
+            raise Conflict("upgrade.not_stopped", message, hint="see `dwctl upgrade status`")
+        kind = FINALIZE if upgrade.phase is Phase.FINALIZING else ROLLBACK if upgrade.going_back else ROLL
+        arguments = {RESUME: str(upgrade.number)} if kind == ROLL else {}
+        deadline = self._parts.clock.monotonic() + START_SECONDS
+        job, _ = await jobs.start(kind, arguments, agreed="", force=False, asked_by=by, deadline=deadline)
+        return await jobs.get(job, deadline=self._parts.deadline())

@@ -1,0 +1,129 @@
+"""An artefact is one file that holds a release and its libraries. It is a ZIP archive without compression.
+
+    manifest.json   the release, and the name, size and SHA-256 of each wheel (`dwd.features.upgrade.slots.core.manifest`)
+    manifest.sig    64 bytes: the Ed25519 signature of the manifest
+    wheels/*.whl    the wheel of dwd, and those of its dependencies
+
+The same wheels and key always give the same bytes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import zipfile
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from packaging.utils import InvalidWheelFilename, parse_wheel_filename
+
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.json_form import to_json
+from dwd.base.releases import Release
+from dwd.base.units import MIB
+from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, signed_message, verified
+from dwd.runtime import portable
+from dwd.runtime.system_errors import translated
+
+MANIFEST = "manifest.json"
+SIGNATURE = "manifest.sig"
+MANIFEST_BYTES_MAX = MIB
+ANEW = "fetch the artefact anew"
+
+
+def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> Manifest:
+    """Writes an artefact of wheels, and of the wheels in directories. Raises InvalidArgument, StorageFailed."""
+    found = (path for source in sources for path in (source.glob("*.whl") if portable.is_dir(source) else (source,)))
+    paths = sorted(found, key=lambda path: path.name)
+    release = _release_among(paths)
+    scratch = out.with_name(f".{out.name}.new")
+    try:
+        manifest = Manifest(release=str(release), wheels=tuple(map(_described, paths)))
+        encoded = to_json(manifest)
+        with scratch.open("wb") as stream:
+            with zipfile.ZipFile(stream, "w") as archive:
+                archive.writestr(zipfile.ZipInfo(MANIFEST), encoded)
+                archive.writestr(zipfile.ZipInfo(SIGNATURE), sign(signed_message(encoded)))
+                for path in paths:
+                    with path.open("rb") as wheel, archive.open(zipfile.ZipInfo(f"wheels/{path.name}"), "w") as entry:
+                        shutil.copyfileobj(wheel, entry, MIB)
+            stream.flush()
+            os.fsync(stream.fileno())
+        scratch.replace(out)
+    except OSError as error:
+        raise translated(error, f"packing {out}") from error
+    finally:
+        scratch.unlink(missing_ok=True)
+    return manifest
+
+
+def _release_among(paths: Sequence[Path]) -> Release:
+    hint = "give one wheel of dwd, and one of each dependency"
+    if missing := [path for path in paths if not portable.is_file(path)]:
+        raise InvalidArgument("slot.bad_wheels", f"there is no {missing[0]}", hint=hint)
+    try:
+        versions = dict(parse_wheel_filename(path.name)[:2] for path in paths)
+    except InvalidWheelFilename as error:
+        raise InvalidArgument("slot.bad_wheels", str(error), hint=hint) from error
+    own = [version for name, version in versions.items() if name == "dwd"]
+    if not own or not len(versions) == len(paths) <= WHEELS_MAX:
+        raise InvalidArgument("slot.bad_wheels", "the wheel of dwd is missing, or a package comes twice", hint=hint)
+    return Release.parse(str(own[0]))
+
+
+def _described(path: Path) -> Wheel:
+    with path.open("rb") as stream:
+        digest = hashlib.file_digest(stream, "sha256")
+        return Wheel(name=path.name, size_bytes=stream.tell(), sha256=digest.hexdigest())
+
+
+class Artefact:
+    """An open artefact whose manifest a trusted key has signed."""
+
+    def __init__(self, archive: zipfile.ZipFile, trusted: Mapping[str, bytes]) -> None:
+        self._archive = archive
+        # Python unpacks some methods without a bound, and nothing is verified yet.
+        if any(entry.compress_type != zipfile.ZIP_STORED for entry in archive.infolist()):
+            raise Corrupt("slot.damaged", "the artefact is compressed, so `dwd slot pack` did not make it", hint=ANEW)
+        with _reading(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
+            encoded, signed = manifest.read(MANIFEST_BYTES_MAX), signature.read(MANIFEST_BYTES_MAX)
+        self.manifest, self.signer = verified(encoded, signed, trusted)
+
+    @classmethod
+    @contextmanager
+    def open(cls, path: Path, trusted: Mapping[str, bytes]) -> Iterator[Artefact]:
+        """Raises NotFound, Corrupt, and whatever `verified` raises."""
+        if not portable.is_file(path):
+            raise NotFound("slot.no_artefact", f"there is no file {path}", hint="name a file that `dwd slot pack` made")
+        with _reading():
+            archive = zipfile.ZipFile(path)
+        with archive:
+            yield cls(archive, trusted)
+
+    def copy(self, wheel: Wheel, target: Path) -> None:
+        """Copies a wheel out and checks the copy, which nobody else can change afterwards. Raises Corrupt, OSError."""
+        digest = hashlib.sha256()
+        with target.open("wb") as out:
+            for piece in self._pieces(wheel):
+                digest.update(piece)
+                out.write(piece)
+        if digest.hexdigest() != wheel.sha256:
+            raise Corrupt("slot.bad_hash", f"{wheel.name} is not the wheel that was signed", hint=ANEW)
+
+    def _pieces(self, wheel: Wheel) -> Iterator[bytes]:
+        """Reads at most one byte more than was signed."""
+        left = wheel.size_bytes + 1
+        with _reading(), self._archive.open(f"wheels/{wheel.name}") as entry:
+            while piece := entry.read(min(left, MIB)):
+                left -= len(piece)
+                yield piece
+
+
+@contextmanager
+def _reading() -> Iterator[None]:
+    try:
+        yield
+    except (zipfile.BadZipFile, KeyError, OverflowError, EOFError, OSError, RuntimeError, ValueError) as error:
+        raise Corrupt("slot.damaged", f"the artefact cannot be read: {error}", hint=ANEW) from error

@@ -1,0 +1,54 @@
+"""Removes old slots. The active slot is never removed, and the previous one is kept for a rollback."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from dwd.base.errors import SafetyRefused
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots.core.activation import ActivationRecord
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
+
+
+def rollback_target(activation: ActivationRecord | None) -> Release | None:
+    """Returns the release that a rollback would activate, unless that one has failed or was rolled back."""
+    if activation is None or not activation.previous:
+        return None
+    previous = Release.parse(activation.previous)
+    return previous if previous < Release.parse(activation.release) else None
+
+
+def remove(
+    release_dir: ReleaseDirectory, activation: ActivationRecord | None, release: Release, *, force: bool
+) -> None:
+    """Removes one slot. Raises SafetyRefused, and whatever `ReleaseDirectory.remove` raises."""
+    if activation is not None and activation.release == str(release):
+        raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another one first")
+    if release == rollback_target(activation) and not force:
+        hint = "once the upgrade is finalised, give --force"
+        raise SafetyRefused("slot.way_back", f"a rollback needs {release}", hint=hint)
+    release_dir.remove(release)
+
+
+def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) -> list[Release]:
+    """Removes slots older than the active and the previous one, and leftover files. Returns the removed releases.
+
+    Raises NotFound if the active release is not installed.
+    """
+    with release_dir.changing():
+        release_dir.sweep(".new-*")
+        release_dir.sweep(".old-*")
+    if activation is None:
+        return []
+    active = release_dir.slot(
+        Release.parse(activation.release)
+    ).release  # all slots are older than a name that was made up
+    # The daemon's user can write the activation record, so that alone never justifies removing the previous release.
+    before = max((release for release in release_dir.releases() if release < active), default=active)
+    oldest_kept, removed = min(rollback_target(activation) or before, before), []
+    for release in release_dir.releases():
+        if release < oldest_kept:
+            with suppress(SafetyRefused):  # the supervisor runs from it, or another slot borrows from it
+                release_dir.remove(release)
+                removed.append(release)
+    return removed

@@ -1,0 +1,100 @@
+"""Tracks a release's health since its activation, and decides when the node falls back to the previous one.
+
+    order ----> PROBATION --- served long enough --------------> SETTLED
+                    | cannot load, never ready, or three crashes     ^
+                    v                                                |
+                RETURNED (the release before) --- ready -------------+
+                    | three crashes and never ready                  |
+                    +--- the release that was given up, for good ----+
+
+The last step is for a cluster that was finalized during the probation: the previous release then refuses the data.
+
+Hazard: the activation record is a file that supervisors of two releases read. It may only gain fields.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import assert_never
+
+STRIKES_MAX = 3
+PAUSE_SECONDS_FIRST = 0.2
+PAUSE_SECONDS_MAX = 60.0
+
+
+class ActivationStatus(StrEnum):
+    PROBATION = "on probation"
+    RETURNED = "returned"
+    SETTLED = "settled"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ActivationRecord:
+    release: str
+    previous: str = ""
+    """The release that was active before. It is empty for the first."""
+    standing: ActivationStatus = ActivationStatus.SETTLED
+    was_ready: bool = False
+    strikes: int = 0
+    """How often this release crashed before it settled."""
+    crashes: int = 0
+    """How often any release crashed since the last requested activation."""
+    went_back: str = ""
+    since_unix_ms: int = 0
+
+
+def ordered(activation: ActivationRecord | None, release: str, now_unix_ms: int) -> ActivationRecord:
+    """Returns the record after a request to activate `release`."""
+    if activation is None:
+        return ActivationRecord(release=release, since_unix_ms=now_unix_ms)
+    if activation.release == release:
+        return activation
+    # A release that never served is not a rollback target.
+    untried = (
+        activation.standing is ActivationStatus.PROBATION
+        and not activation.was_ready
+        and activation.previous != release
+    )
+    previous = activation.previous if untried else activation.release
+    return ActivationRecord(
+        release=release, previous=previous, standing=ActivationStatus.PROBATION, since_unix_ms=now_unix_ms
+    )
+
+
+def crashed(activation: ActivationRecord, how: str) -> ActivationRecord:
+    """Counts an unexpected exit. `how` is a text such as "exit code 1"."""
+    counted = replace(activation, crashes=activation.crashes + 1)
+    if activation.standing is ActivationStatus.SETTLED:
+        return counted
+    counted = replace(counted, strikes=activation.strikes + 1)
+    if counted.strikes < STRIKES_MAX:
+        return counted
+    return given_up(counted, f"ended {counted.strikes} times, last with {how}")
+
+
+def given_up(activation: ActivationRecord, why: str) -> ActivationRecord:
+    """Falls back to the previous release, unless this one has settled. `why` is a sentence without its subject."""
+    reason = f"{activation.release} {why}"
+    back = replace(activation, release=activation.previous, previous=activation.release, was_ready=False, strikes=0)
+    match activation.standing:
+        case ActivationStatus.PROBATION:
+            return replace(back, standing=ActivationStatus.RETURNED, went_back=reason)
+        case ActivationStatus.RETURNED:
+            return replace(back, standing=ActivationStatus.SETTLED, went_back=f"{activation.went_back}; then {reason}")
+        case ActivationStatus.SETTLED:
+            return activation
+        case _:
+            assert_never(activation.standing)
+
+
+def served(activation: ActivationRecord, seconds: float, *, probation_seconds: float) -> ActivationRecord:
+    """Updates the status of a release whose daemon became ready `seconds` ago."""
+    if activation.standing is ActivationStatus.PROBATION and seconds < probation_seconds:
+        return replace(activation, was_ready=True)
+    return replace(activation, standing=ActivationStatus.SETTLED, was_ready=True, strikes=0)
+
+
+def longer_pause(seconds: float) -> float:
+    """Returns the next restart back-off, after a start that followed a pause of `seconds` failed quickly."""
+    return min(max(2 * seconds, PAUSE_SECONDS_FIRST), PAUSE_SECONDS_MAX)

@@ -1,0 +1,142 @@
+"""Checks whether an installed release could run here, by calling that release's own read-only commands."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from subprocess import DEVNULL, PIPE
+from typing import Any
+
+from dwd.base.clock import Clock
+from dwd.base.installation import Fitness
+from dwd.base.releases import SERIES, Release, Series
+from dwd.features.upgrade.slots.process import described_end, variables_for_child
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
+
+EXAMINE_SECONDS = 240.0
+REMEMBERED_SECONDS = 300.0
+"""How long a pass is cached, so that an operator can read and confirm a plan."""
+NICE = 10
+"""An examination takes seconds of processor time, and runs beside a daemon that has clients."""
+FAULTS_MAX = 50
+FAULT_CHARACTERS_MAX = 1_000
+
+
+class _NoAnswer(Exception):
+    """A command printed no JSON. That is a finding about the release, and no failure of the examination."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Passed:
+    fitness: Fitness
+    grounds: tuple[object, ...]
+    until: float
+
+
+class Examiner:
+    """Examines one release at a time, because a trial takes disk space. `own_faults` apply to every release.
+
+    Starting an upgrade plans it twice, so a pass is cached for a while. The cache is dropped when the slot, the
+    settings or the `marker` of the data's version change. A failure is never cached.
+    """
+
+    def __init__(
+        self,
+        release_dir: ReleaseDirectory,
+        config: Path | None,
+        *,
+        marker: Path,
+        own_faults: Callable[[], Sequence[object]],
+        clock: Clock,
+        seconds: float = EXAMINE_SECONDS,
+    ) -> None:
+        self._release_dir = release_dir
+        self._options = ("--config", str(config)) if config else ()
+        self._watched = (config, marker) if config else (marker,)
+        self._own_faults = own_faults
+        self._clock = clock
+        self._seconds = seconds
+        self._turn = asyncio.Lock()
+        self._passed: _Passed | None = None
+
+    async def examine(self, release: Release) -> Fitness:
+        """Returns whether the release can run here. Raises NotFound."""
+        slot = self._release_dir.slot(release)
+        known = (series for series in SERIES if series.name == release.series)
+        series = next(known, Series(name=release.series, follows="", version=0))
+        try:
+            async with asyncio.timeout(self._seconds), self._turn:
+                found = await self._recalled_or_run(slot)
+            series, faults = found.series, list(found.faults)
+        except _NoAnswer as error:
+            faults = [str(error)]
+        except TimeoutError:
+            faults = [f"{release} did not answer within {self._seconds:g} s"]
+        except (OSError, KeyError, TypeError, ValueError) as error:
+            faults = [f"{release} cannot be asked: {error!r}"]
+        faults = [*map(str, self._own_faults()), *faults]
+        return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
+
+    async def _recalled_or_run(self, slot: Slot) -> Fitness:
+        """Reads the cache key before the run, so that a change during the run invalidates the result."""
+        installed = slot.path.lstat()
+        grounds = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
+        passed = self._passed
+        if passed is not None and passed.grounds == grounds and self._clock.monotonic() < passed.until:
+            return passed.fitness
+        self._passed = None
+        if not (fitness := await self._run(slot)).faults:
+            self._passed = _Passed(fitness=fitness, grounds=grounds, until=self._clock.monotonic() + REMEMBERED_SECONDS)
+        return fitness
+
+    async def _run(self, slot: Slot) -> Fitness:
+        if slot.release.series == SERIES[0].name:  # it has no `examine`
+            return Fitness(series=SERIES[0], faults=_faults(await _ask(slot, "check-config", *self._options)))
+        told = await _ask(slot, "examine", *self._options)
+        series = Series(name=str(told["series"]), follows=str(told["follows"]), version=int(told["version"]))
+        return Fitness(series=series, faults=_faults(told))
+
+
+def _digest(path: Path) -> bytes | None:
+    try:
+        return hashlib.sha256(path.read_bytes()).digest()
+    except FileNotFoundError:
+        return None
+
+
+async def _ask(slot: Slot, command: str, *options: str) -> Any:
+    """Returns the JSON that the command prints, whatever its exit code."""
+    arguments = ("-P", str(slot.program), command, *options, "--json")
+    process = await asyncio.create_subprocess_exec(
+        slot.python, *arguments, stdin=DEVNULL, stdout=PIPE, stderr=PIPE, env=variables_for_child()
+    )
+    try:
+        with suppress(OSError):  # it has ended already, or runs nicer than that
+            os.setpriority(os.PRIO_PROCESS, process.pid, NICE)
+        printed, complaint = await process.communicate()
+    finally:
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+    try:
+        return json.loads(printed)
+    except ValueError as error:
+        said = " ".join(complaint.decode(errors="replace").split())[-FAULT_CHARACTERS_MAX // 2 :]
+        how = described_end(process.returncode or 0)
+        raise _NoAnswer(f"`dwd {command}` of {slot.release} ended with {how}: {said}") from error
+
+
+def _faults(answer: Any) -> tuple[str, ...]:
+    """A fault is a sentence, or an object with the path of a setting, a message and a hint."""
+    return tuple(fault if isinstance(fault, str) else _sentence(fault) for fault in answer["faults"])
+
+
+def _sentence(fault: dict[str, str]) -> str:
+    text = f"{fault['path']}: {fault['message']}" if fault.get("path") else fault["message"]
+    return f"{text} ({fault['hint']})" if fault.get("hint") else text

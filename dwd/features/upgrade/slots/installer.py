@@ -1,0 +1,119 @@
+"""Installs a release from a signed artefact, or links to an environment that root has already created.
+
+A slot is built under a temporary name, synced, and renamed. A killed installation resumes after the last wheel that it
+unpacked. A failed one removes its files, so that a full disk gets its space back.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, DwError
+from dwd.base.json_form import to_json
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots import environment
+from dwd.features.upgrade.slots.artefact import Artefact
+from dwd.features.upgrade.slots.release_directory import ORIGIN, Origin, ReleaseDirectory, Slot
+from dwd.runtime import portable
+from dwd.runtime.os_files import OsFiles
+
+PROGRESS = ".progress"
+"""A directory in an unfinished slot. It has a file for each wheel that is unpacked, so that a repetition skips it."""
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstallResult:
+    slot: Slot
+    changed: bool
+    """False if an identical slot was already installed."""
+
+
+def install(release_dir: ReleaseDirectory, path: Path, *, libraries: Path | None = None) -> InstallResult:
+    """Installs an artefact. `libraries` is an environment that has the dependencies which the artefact lacks.
+
+    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.
+    """
+    lent = libraries and environment.libraries_of(libraries)
+    with release_dir.changing(), Artefact.open(path, release_dir.trusted()) as artefact:
+        origin = Origin(manifest=artefact.manifest, signer=artefact.signer, libraries=str(lent or ""))
+        slot = release_dir.place(Release.parse(origin.manifest.release))
+        if os.path.lexists(slot.path):
+            if (there := slot.origin()) is None or there.manifest != origin.manifest:
+                raise _taken(slot)
+            return InstallResult(slot=slot, changed=False)
+        environment.require_fit(wheel.name for wheel in origin.manifest.wheels)
+        unfinished = release_dir.root / f".new-{slot.release}"
+        try:
+            _begin(unfinished, origin)
+            _unpack(artefact, unfinished, lent)
+            environment.finish(unfinished, slot.path, slot.release, lent)
+            shutil.rmtree(unfinished / PROGRESS)
+            _sync_file_system(unfinished)
+        except (DwError, OSError):
+            shutil.rmtree(unfinished, ignore_errors=True)
+            raise
+        unfinished.rename(slot.path)
+        OsFiles().sync_directory(release_dir.root)
+    return InstallResult(slot=slot, changed=True)
+
+
+def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
+    """Links to an environment. It needs no signature: whoever can write the directory can also add a trusted key.
+
+    Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.changing` raises.
+    """
+    target = root.resolve()
+    environment.require_own(target)
+    slot = release_dir.place(environment.release_of(target))
+    with release_dir.changing():
+        if os.path.lexists(slot.path):
+            if slot.path.resolve() != target:
+                raise _taken(slot)
+            return InstallResult(slot=slot, changed=False)
+        slot.path.symlink_to(target)
+        OsFiles().sync_directory(release_dir.root)
+    return InstallResult(slot=slot, changed=True)
+
+
+def _begin(root: Path, origin: Origin) -> None:
+    """Keeps earlier work only if it was for the same wheels, and since the last boot: it was never synced."""
+    begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
+    if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:
+        return
+    if portable.exists(root):
+        shutil.rmtree(root)
+    begun.parent.mkdir(parents=True)
+    (root / ORIGIN).write_bytes(described)
+    begun.touch()
+
+
+def _unpack(artefact: Artefact, root: Path, libraries: Path | None) -> None:
+    environment.create(root, libraries)
+    for wheel in artefact.manifest.wheels:
+        copy, done = root / PROGRESS / wheel.name, root / PROGRESS / f"{wheel.name}.done"
+        if not portable.exists(done):
+            artefact.copy(wheel, copy)
+            environment.unpack(copy, root)
+            copy.unlink()
+            done.touch()
+
+
+def _sync_file_system(path: Path) -> None:
+    """One syncfs(2) takes the place of an fsync for each of some 20,000 files."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        portable.sync_file_system(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _taken(slot: Slot) -> AlreadyExists:
+    return AlreadyExists(
+        "slot.exists",
+        f"{slot.path} holds another build of {slot.release}",
+        hint=f"remove it first: dwd slot remove {slot.release}",
+    )

@@ -1,0 +1,83 @@
+"""Which slot a node runs. This lies beside its identity, where the daemon's user may write and the code does not lie.
+
+    active          a link to the slot
+    RELEASE.json    the stint of that release (`dwd.features.upgrade.slots.core.activation`); only that of the active one counts
+    lock            flocked by the one who may write: the supervisor, or a command while none runs
+
+Invariants: a stint is durable before the link names its release, so one rename switches both. Only the last part of
+the link's target is believed, so whoever can write here still runs nothing but what is on the shelf.
+"""
+
+from __future__ import annotations
+
+import fcntl
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied
+from dwd.base.json_form import from_json, to_json
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots.core.activation import ActivationRecord
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, locked
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import PRIVATE, write_private
+from dwd.runtime.system_errors import translated
+
+
+class ActiveLink:
+    def __init__(self, directory: Path, release_dir: ReleaseDirectory) -> None:
+        self._directory = directory
+        self._link = directory / "active"
+        self.release_dir = release_dir
+
+    def read(self) -> ActivationRecord | None:
+        """Returns None before the first activation. A damaged stint counts as a settled one.
+
+        Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
+        """
+        try:
+            release = str(Release.parse(self._link.readlink().name))
+        except FileNotFoundError:
+            return None
+        except PermissionError as error:
+            hint = "run it as root or as the daemon's user"
+            raise PermissionDenied("slot.not_owner", f"cannot read {self._link}", hint=hint) from error
+        except OSError as error:
+            raise translated(error, f"reading {self._link}") from error
+        except InvalidArgument as error:
+            hint = "delete it, then `dwd slot activate RELEASE`"
+            raise Corrupt("slot.bad_link", f"{self._link} leads to no slot", hint=hint) from error
+        try:
+            activation = from_json(ActivationRecord, (self._directory / f"{release}.json").read_bytes())
+        except (OSError, Corrupt):
+            return ActivationRecord(release=release)
+        return activation if activation.release == release else ActivationRecord(release=release)
+
+    def write(self, activation: ActivationRecord) -> None:
+        """Call it inside `claimed`. Raises StorageFailed, NoSpace."""
+        write_private(self._directory / f"{activation.release}.json", to_json(activation))
+        scratch = self._directory / ".active.new"
+        try:
+            scratch.unlink(missing_ok=True)
+            scratch.symlink_to(self.release_dir.place(Release.parse(activation.release)).path)
+            scratch.replace(self._link)
+        except OSError as error:
+            raise translated(error, f"writing {self._link}") from error
+        OsFiles().sync_directory(self._directory)
+
+    @contextmanager
+    def claimed(self) -> Iterator[None]:
+        """Makes this process the only writer. Raises Conflict while a supervisor runs, StorageFailed."""
+        lock = self._directory / "lock"
+        OsFiles().make_directory(self._directory)
+        with ExitStack() as held:
+            try:
+                lock.touch(mode=PRIVATE)
+                held.enter_context(locked(lock, fcntl.LOCK_EX))
+            except BlockingIOError as error:
+                hint = "one supervisor a node: stop the other"
+                raise Conflict("slot.supervised", "a supervisor runs this node already", hint=hint) from error
+            except OSError as error:
+                raise translated(error, f"locking {lock}") from error
+            yield

@@ -1,0 +1,135 @@
+"""One daemon as a child of the supervisor. It first stands by, and touches no data and no port until it is told to go.
+
+The supervisor is to the daemon what systemd would be: it listens to READY, STATUS and WATCHDOG (sd_notify(3)).
+`dwd.node.standby` is the child's side.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+import struct
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+
+from dwd.base.clock import Clock
+from dwd.features.upgrade.slots.release_directory import Slot, in_use
+
+MESSAGE_BYTES_MAX = 4_096
+_CREDENTIALS = struct.Struct("3i")
+"""The process, user and group of a datagram's sender, as the kernel vouches for them (unix(7))."""
+_WITHHELD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "PYTHONHOME", "PYTHONPATH"})
+
+
+def variables_for_child() -> dict[str, str]:
+    """Returns this process's variables, without those that are systemd's or that would import another dwd."""
+    return {name: value for name, value in os.environ.items() if name not in _WITHHELD}
+
+
+def described_end(code: int) -> str:
+    return f"exit code {code}" if code >= 0 else f"signal {-code} ({signal.strsignal(-code)})"
+
+
+class DaemonProcess:
+    """Call `start` once, and `stop` always. Times are monotonic. `on_news` is called when one of them is set."""
+
+    def __init__(self, slot: Slot, clock: Clock, on_news: Callable[[], None]) -> None:
+        self.slot = slot
+        self.status = ""
+        self.began_at = clock.monotonic()
+        self.ready_at: float | None = None
+        self.heard_at = self.began_at
+        self._clock = clock
+        self._on_news = on_news
+        self._asked_to_end = False
+        self._held = ExitStack()
+        self._process: asyncio.subprocess.Process | None = None
+        self._turn, self._child_turn = map(self._held.enter_context, socket.socketpair())
+        self._turn.setblocking(False)
+        self._notices = self._held.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
+
+    @property
+    def pid(self) -> int:
+        return self._process.pid if self._process else 0
+
+    @property
+    def exit_code(self) -> int | None:
+        return self._process.returncode if self._process else None
+
+    @property
+    def runs(self) -> bool:
+        """Whether it has neither ended nor been asked to."""
+        return self.exit_code is None and not self._asked_to_end
+
+    async def start(self, arguments: Sequence[str], *, watchdog_seconds: float) -> bool:
+        """Returns whether it stands by. If not, it has ended. The caller sets the deadline. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        self._held.enter_context(in_use(self.slot.path))
+        variables = variables_for_child() | {"NOTIFY_SOCKET": self._listen(loop)}
+        if watchdog_seconds:
+            variables["WATCHDOG_USEC"] = str(round(watchdog_seconds * 1_000_000))
+        self._process = await asyncio.create_subprocess_exec(
+            self.slot.python, "-P", *arguments, stdin=self._child_turn.fileno(), env=variables
+        )
+        self._child_turn.close()
+        if await loop.sock_recv(self._turn, 1):
+            return True
+        await self._process.wait()
+        return False
+
+    def go(self) -> None:
+        self.began_at = self._clock.monotonic()
+        with suppress(OSError):  # it has ended, which `ended` tells
+            self._turn.send(b"\n")
+
+    async def ended(self) -> None:
+        if self._process is not None:
+            await self._process.wait()
+
+    async def stop(self, grace_seconds: float) -> bool:
+        """Ends it, by force after `grace_seconds`. Returns whether it ended in time. It may be called again."""
+        if not self._asked_to_end:
+            self._asked_to_end = True
+            self._signal(signal.SIGTERM)
+            self._signal(signal.SIGCONT)
+        in_time = True
+        try:
+            await asyncio.wait_for(self.ended(), grace_seconds)
+        except TimeoutError:
+            in_time = False
+            self._signal(signal.SIGKILL)
+            await self.ended()
+        self._held.close()
+        return in_time
+
+    def _signal(self, number: signal.Signals) -> None:
+        if self._process is not None and self._process.returncode is None:
+            with suppress(ProcessLookupError):
+                os.kill(self._process.pid, number)
+
+    def _listen(self, loop: asyncio.AbstractEventLoop) -> str:
+        """Returns the value for NOTIFY_SOCKET: an abstract name that the kernel chooses."""
+        self._notices.setblocking(False)
+        self._notices.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        self._notices.bind("")
+        loop.add_reader(self._notices, self._hear)
+        self._held.callback(loop.remove_reader, self._notices)
+        return "@" + bytes(self._notices.getsockname())[1:].decode()
+
+    def _hear(self) -> None:
+        """Anybody may send to an abstract name, so only what the daemon itself sent counts."""
+        try:
+            message, extras, _, _ = self._notices.recvmsg(MESSAGE_BYTES_MAX, socket.CMSG_SPACE(_CREDENTIALS.size))
+        except BlockingIOError:
+            return
+        if [_CREDENTIALS.unpack(data)[0] for _, kind, data in extras if kind == socket.SCM_CREDENTIALS] != [self.pid]:
+            return
+        said = dict(line.partition("=")[::2] for line in message.decode(errors="replace").splitlines())
+        self.heard_at = self._clock.monotonic()
+        self.status = said.get("STATUS", self.status)
+        if "READY" in said and self.ready_at is None:
+            self.ready_at = self.heard_at
+        if said.keys() & {"READY", "STATUS"}:
+            self._on_news()

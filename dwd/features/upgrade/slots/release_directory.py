@@ -1,0 +1,201 @@
+"""Manages the release directory. It belongs to root, and neither the daemon nor its supervisor ever writes to it.
+
+    trusted/NAME.pub    the public keys whose artefacts may be installed, in hex
+    1.1.0/              a slot: a virtual environment, or a link to one
+      slot.json         what was installed, and who signed it
+    .new-1.1.0/         an installation that has not finished
+    .old-1.1.0/         a removal that has not finished
+
+Invariant: an entry named after a release is always a complete slot, even after a power failure.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import shutil
+import stat
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import AlreadyExists, Busy, Corrupt, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
+from dwd.base.escaping import shell_word
+from dwd.base.json_form import from_json
+from dwd.base.releases import Release, releases_among
+from dwd.base.user_files import read_keys
+from dwd.features.upgrade.slots.core.manifest import Manifest
+from dwd.runtime import portable
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import write_private
+from dwd.runtime.system_errors import translated
+
+ORIGIN = "slot.json"
+_PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """Where an installed slot came from. An adopted slot, or one from a system package, has no origin."""
+
+    manifest: Manifest
+    signer: str
+    libraries: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Slot:
+    release: Release
+    path: Path
+
+    @property
+    def python(self) -> Path:
+        return self.path / "bin" / "python"
+
+    @property
+    def program(self) -> Path:
+        """The script `dwd`. Its name is public, while the modules behind it may move in a later release."""
+        return self.path / "bin" / "dwd"
+
+    def origin(self) -> Origin | None:
+        try:
+            return from_json(Origin, (self.path / ORIGIN).read_bytes())
+        except (OSError, Corrupt):
+            return None
+
+
+class ReleaseDirectory:
+    def __init__(self, root: Path) -> None:
+        self.root = root.absolute()
+
+    def releases(self) -> tuple[Release, ...]:
+        """Returns the installed releases, oldest first. One whose Python is missing is listed, but fails its check."""
+        return releases_among(folder.parent.name for folder in self.root.glob("*/bin"))
+
+    def place(self, release: Release) -> Slot:
+        """Returns where the release is, or would be."""
+        return Slot(release=release, path=self.root / str(release))
+
+    def slot(self, release: Release) -> Slot:
+        """Returns the slot of an installed release. Raises NotFound."""
+        if release not in (installed := self.releases()):
+            raise NotFound(
+                "slot.not_installed",
+                f"{release} is not installed in {self.root}, which holds {', '.join(map(str, installed)) or 'no slot'}",
+                hint="on that node: dwd slot install ARTEFACT",
+            )
+        return self.place(release)
+
+    def trusted(self) -> dict[str, bytes]:
+        """Returns the keys by name. Raises SafetyRefused where others could have put one there, InvalidArgument."""
+        folder = self.root / "trusted"
+        paths = sorted(folder.glob("*.pub"))
+        for path in (self.root, folder, *paths) if paths else ():
+            found = path.stat()
+            if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) or found.st_uid not in {0, os.geteuid()}:
+                raise SafetyRefused(
+                    "slot.keys_exposed",
+                    f"another user can change {path}, and so decide what is trusted",
+                    hint=f"see that only your keys are in {folder}; then chown root and chmod go-w {shell_word(path)}",
+                )
+        return {path.stem: _public_key(path) for path in paths}
+
+    def trust(self, key_file: Path) -> bool:
+        """Adds a trusted key, and returns whether it is new. Raises InvalidArgument, AlreadyExists."""
+        key, target = _public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
+        with self.changing():
+            if portable.exists(target):
+                if _public_key(target) == key:
+                    return False
+                raise AlreadyExists("slot.key_exists", f"{target} is another key", hint="give the file another name")
+            OsFiles().make_directory(target.parent)
+            write_private(target, key.hex().encode() + b"\n", mode=0o644)
+        return True
+
+    def remove(self, release: Release) -> None:
+        """Removes a slot, or only the link to an adopted one. Raises NotFound, SafetyRefused while it is in use."""
+        with self.changing(), ExitStack() as held:
+            slot = self.slot(release)
+            self._require_no_borrower(slot)
+            try:
+                held.enter_context(locked(slot.path, fcntl.LOCK_EX))
+            except BlockingIOError as error:
+                hint = "switch to another release, or restart the supervisor if it runs from this slot"
+                raise SafetyRefused("slot.in_use", f"a process runs from {slot.path}", hint=hint) from error
+            self.sweep(".old-*")
+            slot.path.rename(self.root / f".old-{release}")
+            OsFiles().sync_directory(self.root)
+            self.sweep(".old-*")
+
+    def _require_no_borrower(self, lender: Slot) -> None:
+        for other in self.releases():
+            origin = self.place(other).origin()
+            if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
+                hint = f"remove {other} first"
+                raise SafetyRefused("slot.in_use", f"{other} borrows the libraries of {lender.release}", hint=hint)
+
+    def sweep(self, pattern: str) -> None:
+        """Deletes what unfinished changes left. Call it inside `changing`."""
+        for path in self.root.glob(pattern):
+            if path.is_symlink():
+                path.unlink()
+            else:
+                shutil.rmtree(path)
+
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Lets one change run at a time. Everybody may read what it makes, and only its owner may write it.
+
+        Raises Busy, PermissionDenied, StorageFailed, NoSpace.
+        """
+        before = os.umask(0o022)
+        try:
+            self.root.mkdir(parents=True, exist_ok=True)
+            # Not the directory itself: whoever can open a file can lock it, and so keep root from installing.
+            (self.root / ".lock").touch(mode=0o600)
+            with locked(self.root / ".lock", fcntl.LOCK_EX):
+                yield
+        except BlockingIOError as error:
+            raise Busy("slot.locked", f"another command changes {self.root}", hint="wait for it") from error
+        except PermissionError as error:
+            raise PermissionDenied("slot.not_root", f"cannot write {error.filename}", hint="run it as root") from error
+        except OSError as error:
+            raise translated(error, f"changing {self.root}") from error
+        finally:
+            os.umask(before)
+
+
+@contextmanager
+def locked(path: Path, how: int) -> Iterator[None]:
+    """Holds a flock on a file or directory. Raises BlockingIOError if a conflicting lock is held."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, how | fcntl.LOCK_NB)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+@contextmanager
+def in_use(environment: Path) -> Iterator[None]:
+    """Keeps an environment from being removed. Raises OSError.
+
+    Every user of the machine can lock a slot. That must not keep a daemon from starting, and it keeps removals out too.
+    """
+    with ExitStack() as held:
+        with suppress(BlockingIOError):
+            held.enter_context(locked(environment, fcntl.LOCK_SH))
+        yield
+
+
+def _public_key(path: Path) -> bytes:
+    hint = "`dwd slot keygen FILE` writes the public key to FILE.pub"
+    try:
+        text = read_keys(path).strip()
+    except OSError as error:
+        raise InvalidArgument("slot.bad_key", f"cannot read {path}: {error.strerror}", hint=hint) from error
+    if _PUBLIC_KEY.fullmatch(text) is None:
+        raise InvalidArgument("slot.bad_key", f"{path} is no public key", hint=hint)
+    return bytes.fromhex(text.decode())

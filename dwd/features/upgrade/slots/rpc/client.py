@@ -1,0 +1,70 @@
+"""Calls the supervisor of one node. Each call has a connection of its own: they are rare, and idle ones cost pings."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from dwd.base.errors import DeadlineExceeded, Unavailable
+from dwd.base.ids import NodeId
+from dwd.base.installation import SUPERVISOR_PORT_OFFSET, Fitness, Installation
+from dwd.base.releases import Release, Series
+from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.slots.v1 import slots_pb2 as pb
+from dwd.pb.slots.v1 import slots_pb2_grpc as wire
+
+CALL_SECONDS = 10.0
+
+
+def supervisor_address(grpc_address: str) -> str:
+    """Returns where the supervisor of the node at that `host:port` listens."""
+    host, _, port = grpc_address.rpartition(":")
+    return f"{host}:{int(port) + SUPERVISOR_PORT_OFFSET}"
+
+
+class SupervisorClient:
+    """Every call may be repeated. It raises Unavailable where no answer came, or else what the supervisor raised."""
+
+    def __init__(self, channels: Channels, node: NodeId, grpc_address: str) -> None:
+        self._channels = channels
+        self._node = node
+        self._address = supervisor_address(grpc_address)
+
+    async def look(self) -> Installation:
+        async with self._connected() as stub:
+            reply = await call(stub.Look, pb.LookRequest(), seconds=CALL_SECONDS, mutation=False)
+        return Installation(
+            active=Release.parse(reply.active),
+            installed=tuple(map(Release.parse, reply.installed)),
+            running=reply.running,
+            ready=reply.ready,
+            crashes=reply.crashes,
+            went_back=reply.went_back,
+            switched_unix_ms=reply.switched_unix_ms,
+        )
+
+    async def examine(self, release: Release) -> Fitness:
+        request = pb.ExamineRequest(release=str(release))
+        async with self._connected() as stub:
+            reply = await call(stub.Examine, request, seconds=EXAMINE_SECONDS + CALL_SECONDS, mutation=False)
+        series = Series(name=reply.series, follows=reply.follows, version=reply.version)
+        return Fitness(series=series, faults=tuple(reply.faults))
+
+    async def switch(self, release: Release) -> None:
+        """After Unavailable the order may have arrived all the same."""
+        async with self._connected() as stub:
+            await call(stub.Switch, pb.SwitchRequest(release=str(release)), seconds=CALL_SECONDS, mutation=False)
+
+    @asynccontextmanager
+    async def _connected(self) -> AsyncIterator[wire.SupervisorAsyncStub]:
+        try:
+            async with self._channels.once(self._address, self._node) as channel:
+                yield wire.SupervisorStub(channel)
+        except (Unavailable, DeadlineExceeded) as error:
+            raise Unavailable(
+                "slot.no_supervisor",
+                f"no supervisor answers at {self._address}: {error.message}",
+                hint="run the node by `dwd slot run`, and let the other nodes reach that port",
+            ) from error

@@ -1,0 +1,71 @@
+"""The supervisor's side of its calls."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from typing import TYPE_CHECKING, Any
+
+import grpc
+import structlog
+
+from dwd.base.errors import PermissionDenied
+from dwd.base.ids import NodeId
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots.examiner import Examiner
+from dwd.features.upgrade.slots.supervisor import Supervisor
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.net.rpc.guard import peer_of
+from dwd.net.rpc.server import RpcServer
+from dwd.pb.slots.v1 import slots_pb2 as pb
+from dwd.pb.slots.v1 import slots_pb2_grpc as wire
+
+if TYPE_CHECKING:
+    Context = grpc.aio.ServicerContext[Any, Any]
+
+_log = structlog.get_logger("dwd.slots")
+
+
+class MembersOnly:
+    """Implements `Admission`. Operators go through a daemon, which knows their roles and keeps the audit trail."""
+
+    def __init__(self, members: Callable[[], Container[NodeId]]) -> None:
+        self._members = members
+
+    def check(self, peer: Peer, method: str) -> None:
+        if peer.kind is not PeerKind.NODE or peer.node_id not in self._members():
+            hint = "a supervisor obeys the nodes of its cluster; use `dwctl upgrade`, or `dwd slot` on the node"
+            raise PermissionDenied("slot.members_only", f"{peer} may not call {method}", hint=hint)
+
+
+class SupervisorServicer(wire.SupervisorServicer):
+    def __init__(self, supervisor: Supervisor, examiner: Examiner) -> None:
+        self._supervisor = supervisor
+        self._examiner = examiner
+
+    def register(self, server: RpcServer) -> None:
+        server.add(lambda grpc_server: wire.add_SupervisorServicer_to_server(self, grpc_server))
+
+    async def Look(self, request: pb.LookRequest, context: Context) -> pb.LookReply:
+        found = self._supervisor.look()
+        return pb.LookReply(
+            active=str(found.active),
+            installed=map(str, found.installed),
+            running=found.running,
+            ready=found.ready,
+            crashes=found.crashes,
+            went_back=found.went_back,
+            switched_unix_ms=found.switched_unix_ms,
+        )
+
+    async def Examine(self, request: pb.ExamineRequest, context: Context) -> pb.ExamineReply:
+        fitness = await self._examiner.examine(Release.parse(request.release))
+        series = fitness.series
+        return pb.ExamineReply(
+            series=series.name, follows=series.follows, version=series.version, faults=fitness.faults
+        )
+
+    async def Switch(self, request: pb.SwitchRequest, context: Context) -> pb.SwitchReply:
+        release = Release.parse(request.release)
+        _log.info("ordered to switch", release=str(release), by=str(peer_of(context)))
+        self._supervisor.switch(release)
+        return pb.SwitchReply()

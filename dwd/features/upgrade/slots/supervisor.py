@@ -1,0 +1,237 @@
+"""Keeps the daemon of the active slot running, and replaces it when another slot becomes active.
+
+One loop compares what runs with what the link names. An order only changes the link, so it is carried out whoever
+dies afterwards. A new process imports and reads its settings while the old one still serves. A release that cannot
+even do that costs no interruption.
+
+Invariant: a daemon is told to go only after the one before it has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.installation import Installation
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots.core import activation as stints
+from dwd.features.upgrade.slots.core.activation import ActivationRecord, ActivationStatus
+from dwd.features.upgrade.slots.link import ActiveLink
+from dwd.features.upgrade.slots.process import DaemonProcess, described_end
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
+from dwd.runtime.tasks import Tasks
+
+STEADY_SECONDS = 60.0
+"""A daemon that ran so long is started again without a long pause."""
+_log = structlog.get_logger("dwd.slots")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Timeouts:
+    ready_seconds: float
+    """How long a new release may take to load, and then to become ready."""
+    probation_seconds: float
+    """How long it must then serve in one piece."""
+    stop_seconds: float
+    """How long a daemon may drain before it is killed."""
+    watchdog_seconds: float = 0.0
+    """How long a ready daemon may stay silent. With 0 nobody watches."""
+
+
+class Supervisor:
+    def __init__(
+        self,
+        release_dir: ReleaseDirectory,
+        link: ActiveLink,
+        activation: ActivationRecord,
+        *,
+        arguments: Callable[[Slot], Sequence[str]],
+        patience: Timeouts,
+        clock: Clock,
+        tell: Callable[[str], None],
+    ) -> None:
+        """`stint` is what the claimed `link` says. `arguments` are for a slot's Python, and `tell` gets a status."""
+        self._release_dir = release_dir
+        self._link = link
+        self._activation = self._written = activation
+        self._arguments = arguments
+        self._patience = patience
+        self._clock = clock
+        self._tell = tell
+        self._daemon: DaemonProcess | None = None
+        self._news = asyncio.Event()
+        self._pause_seconds = 0.0
+        self._start_at = 0.0
+
+    @property
+    def _active(self) -> Release:
+        return Release.parse(self._activation.release)
+
+    def look(self) -> Installation:
+        daemon = self._daemon
+        running = daemon is not None and daemon.slot.release == self._active and daemon.runs
+        return Installation(
+            active=self._active,
+            installed=self._release_dir.releases(),
+            running=running,
+            ready=running and daemon is not None and daemon.ready_at is not None,
+            crashes=self._activation.crashes,
+            went_back=self._activation.went_back,
+            switched_unix_ms=self._activation.since_unix_ms,
+        )
+
+    def switch(self, release: Release) -> None:
+        """Returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
+        self._release_dir.slot(release)
+        activation = stints.ordered(self._activation, str(release), self._clock.unix_ms())
+        if activation != self._written:
+            self._link.write(activation)
+            self._written = activation
+        self._take(activation)
+        self._news.set()
+
+    async def run(self) -> None:
+        """Runs until it is cancelled, and then stops the daemon in good order."""
+        async with Tasks("supervisor", _watch_failed) as watchers:
+            try:
+                while True:
+                    self._news.clear()
+                    if (wake_at := await self._step(watchers)) is not None:
+                        await self._rest(wake_at)
+            finally:
+                await self._stop_daemon(self._patience.stop_seconds)
+
+    async def _step(self, watchers: Tasks) -> float | None:
+        """Does one thing. Returns until when nothing is to be done without news, or None to be called at once."""
+        daemon = self._daemon
+        if daemon is None or daemon.slot.release != self._active:
+            if self._clock.monotonic() < self._start_at:
+                return self._start_at
+            if (successor := await self._replace()) is not None:
+                watchers.spawn(successor.ended(), name="end").add_done_callback(lambda _: self._news.set())
+            return None
+        if daemon.exit_code is not None:
+            await self._count_crash(daemon, described_end(daemon.exit_code))
+            return None
+        if daemon.ready_at is None:
+            return self._judge_start(daemon)
+        return await self._judge_service(daemon, daemon.ready_at)
+
+    async def _rest(self, until: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if until == math.inf else until - self._clock.monotonic()):
+                await self._news.wait()
+
+    async def _replace(self) -> DaemonProcess | None:
+        """Returns the new daemon. There is none where it could not load, or where another order came meanwhile."""
+        release = self._active
+        self._tell(f"starting {release}")
+        successor = DaemonProcess(self._release_dir.place(release), self._clock, self._news.set)
+        try:
+            failure = await self._load(successor)
+            if not failure and release == self._active:
+                await self._stop_daemon(self._patience.stop_seconds)
+            if release != self._active:
+                return None
+            if failure:
+                self._count_failed_load(failure)
+                return None
+            successor.go()
+            self._daemon = successor
+            _log.info("daemon started", release=str(release), pid=successor.pid)
+            return successor
+        finally:
+            if self._daemon is not successor:
+                await successor.stop(0)
+
+    async def _load(self, successor: DaemonProcess) -> str:
+        """Returns why it does not stand by, or nothing."""
+        arguments, patience = self._arguments(successor.slot), self._patience
+        try:
+            async with asyncio.timeout(patience.ready_seconds):
+                if await successor.start(arguments, watchdog_seconds=patience.watchdog_seconds):
+                    return ""
+        except TimeoutError:
+            return f"no sign within {patience.ready_seconds:g} s"
+        except OSError as error:
+            return str(error)
+        return described_end(successor.exit_code or 0)
+
+    def _count_failed_load(self, how: str) -> None:
+        _log.error("daemon cannot load", release=self._activation.release, how=how)
+        if self._activation.standing is ActivationStatus.PROBATION:
+            self._note(stints.given_up(self._activation, f"could not load: {how}"))
+        else:
+            self._pause(how)
+
+    async def _count_crash(self, daemon: DaemonProcess, how: str) -> None:
+        _log.error("daemon ended unasked", release=self._activation.release, how=how)
+        if self._clock.monotonic() - daemon.began_at >= STEADY_SECONDS:
+            self._pause_seconds = 0.0
+        self._pause(how)
+        await self._stop_daemon(0)
+
+    def _pause(self, how: str) -> None:
+        self._pause_seconds = stints.longer_pause(self._pause_seconds)
+        self._start_at = self._clock.monotonic() + self._pause_seconds
+        self._tell(f"{self._activation.release} ended with {how}; the next start is in {self._pause_seconds:g} s")
+        self._note(stints.crashed(self._activation, how))
+
+    def _judge_start(self, daemon: DaemonProcess) -> float | None:
+        """Only a new release has a deadline. One that was ready before waits for its cluster, which may be away."""
+        if self._activation.standing is not ActivationStatus.PROBATION or self._activation.was_ready:
+            return math.inf
+        if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
+            return due
+        self._note(stints.given_up(self._activation, f"was not ready within {self._patience.ready_seconds:g} s"))
+        return None
+
+    async def _judge_service(self, daemon: DaemonProcess, ready_at: float) -> float | None:
+        now, patience = self._clock.monotonic(), self._patience
+        silent_at = daemon.heard_at + patience.watchdog_seconds if patience.watchdog_seconds else math.inf
+        if now >= silent_at:
+            await self._count_crash(daemon, f"silence for {patience.watchdog_seconds:g} s")
+            return None
+        self._tell(f"{daemon.slot.release}: {daemon.status}")
+        self._note(stints.served(self._activation, now - ready_at, probation_seconds=patience.probation_seconds))
+        if self._activation.standing is ActivationStatus.PROBATION:
+            return min(silent_at, ready_at + patience.probation_seconds)
+        return silent_at
+
+    async def _stop_daemon(self, grace_seconds: float) -> None:
+        if (daemon := self._daemon) is None:
+            return
+        if not await daemon.stop(grace_seconds) and grace_seconds:
+            _log.warning("daemon had to be killed", release=str(daemon.slot.release), after_seconds=grace_seconds)
+        self._daemon = None
+
+    def _note(self, activation: ActivationRecord) -> None:
+        """Takes over a verdict, even one that cannot be written: a full disk may be why the daemon crashes."""
+        if activation == self._activation:
+            return
+        if activation.release != self._activation.release:
+            _log.error("giving a release up", why=activation.went_back)
+            activation = replace(activation, since_unix_ms=self._clock.unix_ms())
+        self._take(activation)
+        try:
+            self._link.write(activation)
+            self._written = activation
+        except DwError as error:
+            _log.error("cannot record the active slot", error=error.message)
+
+    def _take(self, activation: ActivationRecord) -> None:
+        if activation.release != self._activation.release:
+            _log.info("switching", release=activation.release, previous=self._activation.release)
+            self._pause_seconds = self._start_at = 0.0
+        self._activation = activation
+
+
+def _watch_failed(task: str, error: BaseException) -> None:
+    _log.error("cannot watch the daemon", task=task, exc_info=error)

@@ -1,0 +1,33 @@
+"""Changes the binaries of nodes by asking their supervisors."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.installation import Fitness, Installation
+from dwd.base.releases import Release
+from dwd.features.upgrade.slots.rpc.client import SupervisorClient
+from dwd.meta.core.control.rows import NodeRow
+from dwd.net.rpc.channels import Channels
+
+
+class SlotSwitcher:
+    """Implements `dwd.features.upgrade.ports.Switcher`. A release that is not installed raises NotFound."""
+
+    def __init__(self, channels: Channels) -> None:
+        self._channels = channels
+
+    def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> None:
+        """Any order will do."""
+
+    async def look(self, node: NodeRow) -> Installation:
+        return await self._supervisor(node).look()
+
+    async def examine(self, node: NodeRow, release: Release) -> Fitness:
+        return await self._supervisor(node).examine(release)
+
+    async def switch(self, node: NodeRow, release: Release) -> None:
+        await self._supervisor(node).switch(release)
+
+    def _supervisor(self, node: NodeRow) -> SupervisorClient:
+        return SupervisorClient(self._channels, node.node, node.addresses.grpc)

@@ -1,0 +1,167 @@
+"""Stores the cluster's upgrades, and the progress of each node, as records in the control group.
+
+    upgrade.run/NUMBER                   an `Upgrade`
+    upgrade.node/NUMBER/WAY/NODE         a `NodeUpgrade`; WAY is "forth" or "back"
+
+Invariant: only the newest upgrade can be open. Each takes the next number, and the group rejects a duplicate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.units import format_time
+from dwd.features.upgrade.core.values import NodeUpgrade, Phase, Stage, Upgrade
+from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
+from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.fencing import Fence
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.records import RecordBackend, RecordCopy, Records, numbered, until_uncontended
+
+UPGRADES, PASSAGES = "upgrade.run", "upgrade.node"
+KEPT_MAX = 20
+_TOLD = {
+    Phase.CANARY: "tries {canary} first",
+    Phase.ROLLING: "goes from node to node",
+    Phase.STOPPED: "has stopped: {reason}",
+    Phase.UPGRADED: "has reached every node",
+    Phase.FINALIZING: "is being finalised",
+    Phase.FINALIZED: "is finalised",
+    Phase.ROLLING_BACK: "is being rolled back: {reason}",
+    Phase.ROLLED_BACK: "was rolled back",
+}
+"""The end of the event text for entering each phase."""
+
+
+class UpgradeStore:
+    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
+
+    def __init__(self, meta: RecordBackend, clock: Clock) -> None:
+        self._clock = clock
+        self._upgrades = Records(UPGRADES, Upgrade, meta=meta, clock=clock)
+        self._passages = Records(PASSAGES, NodeUpgrade, meta=meta, clock=clock)
+
+    async def history(self) -> list[Upgrade]:
+        """Returns the upgrades that are kept, the oldest first."""
+        return [kept.value async for kept in self._upgrades.each()]
+
+    async def newest(self) -> Upgrade | None:
+        return next(reversed(await self.history()), None)
+
+    async def require_newest(self) -> Upgrade:
+        """Raises NotFound where the cluster was never upgraded."""
+        if (upgrade := await self.newest()) is None:
+            raise NotFound("upgrade.none", "no upgrade was started here", hint="`dwctl upgrade plan RELEASE` shows one")
+        return upgrade
+
+    async def passages(self, number: int) -> list[NodeUpgrade]:
+        """Returns the node upgrades of an upgrade, in the order in which they began."""
+        return _in_order([kept.value async for kept in self._passages.each(f"{numbered(number)}/")])
+
+    def known(self, copy: RecordCopy) -> list[Upgrade]:
+        """Reads `history` from the local replica of the control group. It needs no quorum, and may be stale."""
+        return [kept.value for kept in self._upgrades.known(copy)]
+
+    def known_passages(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
+        """Reads `passages` from the local replica of the control group."""
+        return _in_order([kept.value for kept in self._passages.known(copy, f"{numbered(number)}/")])
+
+    async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
+        """Adds the upgrade under the next number, unless the job has done so. Raises Conflict while another is open."""
+
+        async def attempt() -> None:
+            newest = await self.newest()
+            if newest is not None and newest.job == job.id:
+                return
+            require_closed(newest)
+            now_ms, number = self._clock.unix_ms(), newest.number + 1 if newest else 1
+            new = replace(upgrade, number=number, job=job.id, started_unix_ms=now_ms, phase_unix_ms=now_ms)
+            await self._upgrades.put(numbered(number), new, expected=ABSENT, event=_event(new), fence=job.fence)
+
+        await until_uncontended(UPGRADES, attempt)
+        await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
+
+    async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
+        """Stores the result of `change`, which may raise to refuse. A new phase gets a timestamp and an event.
+
+        Raises Conflict unless the upgrade is the newest.
+        """
+
+        async def attempt() -> Upgrade:
+            every = [kept async for kept in self._upgrades.each()]
+            if not every or every[-1].value.number != number:
+                raise Conflict("upgrade.superseded", f"upgrade {number} is over", hint="see `dwctl upgrade history`")
+            old, event = every[-1], None
+            new = change(old.value)
+            if new.phase is not old.value.phase:
+                new = replace(new, phase_unix_ms=self._clock.unix_ms())
+                event = _event(new)
+            elif new.auto_finalize_refusal and not old.value.auto_finalize_refusal:
+                event = _refusal_event(new)
+            if new != old.value:
+                await self._upgrades.put(old.name, new, expected=old.revision, event=event, fence=fence)
+            return new
+
+        return await until_uncontended(UPGRADES, attempt)
+
+    async def note(self, job: RunningJob, number: int, passage: NodeUpgrade) -> None:
+        """Stores a node upgrade, replacing the node's previous one in that direction."""
+        name = f"{numbered(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
+        await self._passages.put(name, passage, event=_node_event(number, passage), fence=job.fence)
+
+
+def require_closed(upgrade: Upgrade | None) -> None:
+    """Raises Conflict for an upgrade that is open."""
+    if upgrade is None or not upgrade.is_open:
+        return
+    began = f"{upgrade.by} started an upgrade to {upgrade.order.target} at {format_time(upgrade.started_unix_ms)}"
+    way_out = {Phase.UPGRADED: "finalize", Phase.STOPPED: "resume"}.get(upgrade.phase)
+    hint = f"`dwctl upgrade {way_out}` or `dwctl upgrade rollback` ends it" if way_out else "see `dwctl upgrade status`"
+    raise Conflict("upgrade.under_way", f"{began}, and its phase is {upgrade.phase.value!r}", hint=hint)
+
+
+def _in_order(passages: list[NodeUpgrade]) -> list[NodeUpgrade]:
+    return sorted(passages, key=lambda one: (one.back, one.began_unix_ms, one.node))
+
+
+def _event(upgrade: Upgrade) -> RecordEvent:
+    about, kind = subjects.upgrade(upgrade.number), upgrade.phase.name.lower()
+    text = _TOLD[upgrade.phase].format(canary=upgrade.canary, reason=upgrade.reason)
+    troubled = upgrade.phase in {Phase.STOPPED, Phase.ROLLING_BACK}
+    return RecordEvent(
+        kind=f"upgrade.{kind}",
+        text=f"The upgrade from {upgrade.source} to {upgrade.order.target} {text}",
+        about=(about,),
+        severity=Severity.WARNING if troubled else Severity.INFO,
+        key=f"{about}/{kind}/{upgrade.phase_unix_ms}",
+        causes=(Cause(about=about, kinds=("upgrade.node_failed",), within_ms=60_000),) if troubled else (),
+    )
+
+
+def _refusal_event(upgrade: Upgrade) -> RecordEvent:
+    about = subjects.upgrade(upgrade.number)
+    return RecordEvent(
+        kind="upgrade.finalize_refused",
+        text=f"The upgrade to {upgrade.order.target} cannot be finalised by itself: {upgrade.auto_finalize_refusal}",
+        about=(about,),
+        severity=Severity.WARNING,
+        key=f"{about}/finalize_refused/{upgrade.phase_unix_ms}",
+    )
+
+
+def _node_event(number: int, passage: NodeUpgrade) -> RecordEvent | None:
+    if passage.under_way:
+        return None
+    failed, about = passage.stage is Stage.FAILED, subjects.upgrade(number)
+    outcome = f"failed on its way to {passage.release}: {passage.reason}" if failed else f"runs {passage.release}"
+    return RecordEvent(
+        kind="upgrade.node_failed" if failed else "upgrade.node_switched",
+        text=f"{passage.node} {outcome}",
+        about=(subjects.node(passage.node), about),
+        severity=Severity.WARNING if failed else Severity.INFO,
+        key=f"{about}/{passage.node}/{passage.stage_unix_ms}",
+    )

@@ -1,0 +1,112 @@
+"""Gathers what all nodes run, and what their scans found. A node that does not answer is named, and is unknown."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, VersionRefused
+from dwd.base.ids import NodeId
+from dwd.base.json_form import to_json
+from dwd.base.units import natural
+from dwd.features.vulnerabilities.api.messages import component_of, scans_of
+from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome, merged
+from dwd.features.vulnerabilities.local_scan import LocalScan
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import advisories_pb2 as pb
+from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesStub
+from dwd.runtime.concurrency import for_each_concurrent
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesAsyncStub
+
+ASK_SECONDS = 15.0
+"""For all nodes together. Each reads its packages when it is first asked."""
+NODES_AT_ONCE = 64
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Inventory:
+    """The places of the components are the names of nodes. Each gap names a node that did not tell."""
+
+    components: tuple[Component, ...]
+    gaps: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Evidence:
+    nodes: tuple[NodeScan, ...]
+
+
+class ClusterScans:
+    """`others` returns the names of the other nodes. No call raises because of one of them."""
+
+    def __init__(
+        self, own: LocalScan, *, others: Callable[[], Mapping[NodeId, str]], channels: Channels, clock: Clock
+    ) -> None:
+        self.own = own
+        self._others, self._channels, self._clock = others, channels, clock
+
+    async def inventory(self) -> Inventory:
+        alike: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
+
+        async def ask(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
+            told = await call(stub.GetInventory, pb.GetInventoryRequest(local=True), seconds=seconds, mutation=False)
+            alike[told.SerializeToString()].append(name)
+
+        silent = await self._ask_others(ask)
+        mine = [replace(one, places=(self.own.node,)) for one in await self.own.components()]
+        gaps = tuple(f"{name} did not tell what it runs: {silent[name]}" for name in sorted(silent, key=natural))
+        return Inventory(components=await asyncio.to_thread(_joined, mine, alike), gaps=gaps)
+
+    async def last_scans(self) -> tuple[NodeScan, ...]:
+        scans = [self.own.last_scan()]
+
+        async def ask(stub: AdvisoriesAsyncStub, _name: str, seconds: float) -> None:
+            told = await call(stub.ListScans, pb.ListScansRequest(local=True), seconds=seconds, mutation=False)
+            scans.extend(scans_of(told))
+
+        silent = await self._ask_others(ask)
+        scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
+        return tuple(sorted(scans, key=lambda one: natural(one.node)))
+
+    async def evidence(self) -> dict[str, bytes]:
+        """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
+        inventory, scans = await asyncio.gather(self.inventory(), self.last_scans())
+        return await asyncio.to_thread(_files, inventory, scans, self._clock.unix_ms())
+
+    async def _ask_others(self, ask: Callable[[AdvisoriesAsyncStub, str, float], Awaitable[None]]) -> dict[str, str]:
+        """Returns the names of the nodes that gave no answer, and why."""
+        others, silent, deadline = self._others(), {}, self._clock.monotonic() + ASK_SECONDS
+
+        async def one(node: NodeId) -> None:
+            try:
+                seconds = max(0.001, deadline - self._clock.monotonic())
+                await ask(AdvisoriesStub(self._channels.to(node)), others[node], seconds)
+            except VersionRefused:
+                silent[others[node]] = "its release cannot tell"
+            except DwError:
+                silent[others[node]] = "it does not answer"
+
+        await for_each_concurrent(others, one, at_once=min(NODES_AT_ONCE, len(others)))
+        return silent
+
+
+def _joined(mine: list[Component], alike: Mapping[bytes, list[str]]) -> tuple[Component, ...]:
+    told = ((one, names) for said, names in alike.items() for one in pb.Inventory.FromString(said).components)
+    found = merged([*mine, *(replace(component_of(one), places=tuple(names)) for one, names in told)])
+    return tuple(replace(one, places=tuple(sorted(one.places, key=natural))) for one in found)
+
+
+def _files(inventory: Inventory, scans: tuple[NodeScan, ...], now_unix_ms: int) -> dict[str, bytes]:
+    from dwd.features.vulnerabilities.core.sbom import sbom
+
+    return {
+        "sbom.cdx.json": sbom(inventory.components, now_unix_ms=now_unix_ms, gaps=inventory.gaps),
+        "scans.json": to_json(_Evidence(nodes=scans)),
+    }

@@ -1,0 +1,38 @@
+"""The Advisories service: messages in, messages out."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import grpc
+
+from dwd.features.vulnerabilities.api.cluster import ClusterScans, Inventory
+from dwd.features.vulnerabilities.api.messages import component_message, scans_message
+from dwd.pb.admin.v1 import advisories_pb2 as pb
+from dwd.pb.admin.v1 import advisories_pb2_grpc
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
+    """One a node."""
+
+    def __init__(self, scans: ClusterScans) -> None:
+        self._scans = scans
+
+    def register(self, server: grpc.aio.Server) -> None:
+        """Serve this from `server`, which has not started yet."""
+        advisories_pb2_grpc.add_AdvisoriesServicer_to_server(self, server)
+
+    async def GetInventory(self, request: pb.GetInventoryRequest, context: Context) -> pb.Inventory:
+        scans = self._scans
+        found = (
+            Inventory(components=await scans.own.components(), gaps=()) if request.local else await scans.inventory()
+        )
+        components = await asyncio.to_thread(lambda: [component_message(one) for one in found.components])
+        return pb.Inventory(components=components, gaps=found.gaps)
+
+    async def ListScans(self, request: pb.ListScansRequest, context: Context) -> pb.ListScansReply:
+        scans = (self._scans.own.last_scan(),) if request.local else await self._scans.last_scans()
+        return await asyncio.to_thread(scans_message, scans)

@@ -1,0 +1,113 @@
+"""The offline database: a text file that is signed once and read in one pass.
+
+    dwd advisories 1
+    {"as_of_unix_ms": ..., "products": [...], "count": ..., "sha256": "...", "by_cpe_only": false}    the head
+    SIGNATURE                  Ed25519 of the two lines above, in hex
+    SUBJECT <tab> ADVISORY     one line of JSON for each advisory; `sha256` is that of all these lines
+
+Invariants: nothing of the file is parsed before its signature and its hash have been checked.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import DAY_MS, MIB, counted, first_few, format_time
+from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component
+
+MAGIC = b"dwd advisories 1\n"
+LINE_BYTES_MAX = MIB
+KEPT_BYTES_MAX = 16 * MIB
+"""Of the advisories about the components of one scan."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Head:
+    as_of_unix_ms: int
+    """The last change in the dump that it was built from. Signing an old dump anew does not make it younger."""
+    products: tuple[str, ...]
+    """The native libraries that NVD was asked about."""
+    count: int
+    sha256: str
+    by_cpe_only: bool = True
+    """Releases before 1.2 did not ask for the CVEs to which NVD has added no CPE."""
+
+
+def public_key(text: str) -> Ed25519PublicKey:
+    """Raises InvalidArgument advisories.bad_key."""
+    try:
+        return Ed25519PublicKey.from_public_bytes(bytes.fromhex(text))
+    except ValueError:
+        hint = "give the 64 hexadecimal digits that `dwctl security advisories keygen` printed"
+        raise InvalidArgument("advisories.bad_key", "the public key of the database is not one", hint=hint) from None
+
+
+def encode(
+    advisories: Sequence[Advisory], *, as_of_unix_ms: int, products: Iterable[str], sign: Callable[[bytes], bytes]
+) -> bytes:
+    """Returns the whole file. The same advisories always give the same bytes."""
+    body = b"".join(sorted(b"%s\t%s\n" % (one.subject.encode(), to_json(one)) for one in advisories))
+    digest = hashlib.sha256(body).hexdigest()
+    head = Head(
+        as_of_unix_ms=as_of_unix_ms,
+        products=tuple(sorted(products)),
+        count=len(advisories),
+        sha256=digest,
+        by_cpe_only=False,
+    )
+    signed = MAGIC + to_json(head) + b"\n"
+    return signed + sign(signed).hex().encode() + b"\n" + body
+
+
+def consult(
+    lines: Iterator[bytes], key: Ed25519PublicKey, components: Sequence[Component], *, now_unix_ms: int, days_max: int
+) -> AdvisorySet:
+    """Returns what the database says about the components. A stale one still tells what it knows. Raises Corrupt."""
+    head = _head(lines, key)
+    subjects, digest, kept, size = {one.subject.encode() for one in components}, hashlib.sha256(), [], 0
+    for line in lines:
+        digest.update(line)
+        subject, _, advisory = line.partition(b"\t")
+        if subject in subjects:
+            kept.append(advisory)
+            if (size := size + len(line)) > KEPT_BYTES_MAX:
+                raise Corrupt("advisories.corrupt", "it holds more about these components than a scan reads")
+    if digest.hexdigest() != head.sha256:
+        raise Corrupt("advisories.corrupt", "it is damaged or cut off")
+    days = (now_unix_ms - head.as_of_unix_ms) / DAY_MS
+    age = counted(max(0, int(days)), "day")
+    doubts = []
+    if days >= days_max + 1:
+        doubts.append(f"the database is stale: it is {age} old, and {days_max} are allowed")
+    if is_future := days < -1:
+        doubts.append("the database is dated in the future, so a clock is wrong")
+    if lacking := sorted({one.name for one in components if one.cpe and one.cpe not in head.products}):
+        doubts.append(f"the database was built without NVD, so it knows nothing of {first_few(lacking, 10)}")
+    if head.by_cpe_only and any(one.cpe in head.products for one in components):
+        doubts.append("the database lacks the CVEs that have no CPE: build it again with this release")
+    return AdvisorySet(
+        advisories=tuple(from_json(Advisory, one) for one in kept),
+        sources=(f"a database of {head.count:,} advisories as of {format_time(head.as_of_unix_ms)}, {age} old",),
+        doubts=tuple(doubts),
+        database_unix_ms=0 if is_future else head.as_of_unix_ms,
+    )
+
+
+def _head(lines: Iterator[bytes], key: Ed25519PublicKey) -> Head:
+    magic, head, signature = (next(lines, b"") for _ in range(3))
+    if magic != MAGIC:
+        raise Corrupt("advisories.corrupt", "it is no signed database of advisories that this release reads")
+    with suppress(InvalidSignature, ValueError):
+        signed = bytes.fromhex(signature.decode())
+        key.verify(signed, magic + head)
+        if signature == signed.hex().encode() + b"\n":
+            return from_json(Head, head)
+    raise Corrupt("advisories.unsigned", "it is not signed with this key")

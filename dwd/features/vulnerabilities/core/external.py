@@ -1,0 +1,32 @@
+"""Parses third-party documents into typed values. A document with an unexpected shape is rejected as a whole."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeVar
+
+from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError
+
+from dwd.base.errors import Corrupt
+from dwd.features.vulnerabilities.core.values import sanitized
+
+Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
+"""An id, a name or a version. It is safe to print."""
+
+
+class ExternalModel(BaseModel):
+    """Passes over the fields that it does not name."""
+
+    model_config = ConfigDict(frozen=True, defer_build=True)
+
+
+F = TypeVar("F", bound=ExternalModel)
+
+
+def read(shape: type[F], document: object, what: str) -> F:
+    """Validates JSON bytes or an already parsed document. Raises Corrupt advisories.malformed."""
+    try:
+        return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)
+    except ValidationError as error:
+        first = error.errors()[0]
+        why = f"{'.'.join(map(str, first['loc']))}: {first['msg']}".removeprefix(": ")
+        raise Corrupt("advisories.malformed", f"{what} cannot be read ({sanitized(why)})") from None

@@ -1,0 +1,62 @@
+"""Reads the findings that somebody has decided to live with for a while.
+
+[[ignore]]
+id = "CVE-2026-1234"          # or any of its aliases
+package = "lxml"              # optional
+reason = "dwd parses no HTML"
+until = 2027-03-31            # the last day, in UTC
+"""
+
+from __future__ import annotations
+
+from datetime import date
+from typing import Annotated
+
+from packaging.utils import canonicalize_name
+from pydantic import ConfigDict, StringConstraints
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.toml_text import parse_toml
+from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
+from dwd.features.vulnerabilities.core.values import Vulnerability
+
+DAYS_MAX = 366
+"""No decision holds longer, so that somebody looks at it again."""
+
+
+class Ignore(ExternalModel):
+    model_config = ConfigDict(extra="forbid")
+
+    id: Word
+    package: str = ""
+    reason: Annotated[str, StringConstraints(strip_whitespace=True, min_length=1)]
+    until: date
+
+    def covers(self, finding: Vulnerability) -> bool:
+        names = {name.upper() for name in (finding.id, *finding.aliases)}
+        return self.id.upper() in names and canonicalize_name(self.package) in {"", finding.component.name}
+
+
+class _File(ExternalModel):
+    model_config = ConfigDict(extra="forbid")
+
+    ignore: tuple[Ignore, ...] = ()
+
+
+def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
+    """Raises InvalidArgument advisories.bad_ignore."""
+    try:
+        found = read(_File, parse_toml(text), name).ignore
+    except ValueError as error:
+        raise _refused(f"{name} is not TOML: {error}") from None
+    except Corrupt as error:
+        raise _refused(error.message) from None
+    for one in found:
+        if (one.until - today).days > DAYS_MAX:
+            raise _refused(f"{name} ignores {one.id} for more than a year")
+    return found
+
+
+def _refused(message: str) -> InvalidArgument:
+    hint = "each [[ignore]] needs an id, a reason and a last day within a year, like until = 2027-03-31"
+    return InvalidArgument("advisories.bad_ignore", message, hint=hint)

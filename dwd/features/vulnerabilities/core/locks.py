@@ -1,0 +1,37 @@
+"""Reads the pins of a lock in pip's format, as `make lock` and `pip freeze` write it."""
+
+from __future__ import annotations
+
+from packaging.requirements import InvalidRequirement, Requirement
+from packaging.utils import canonicalize_name
+
+from dwd.base.errors import InvalidArgument
+from dwd.features.vulnerabilities.core.values import Component
+from dwd.features.vulnerabilities.core.versions import normal
+
+_HINT = "give a file in which every package has one exact version, as `pip freeze` writes it"
+_INCLUDING = ("-r", "-e", "--requirement", "--editable")
+
+
+def pins(text: str, name: str) -> list[Component]:
+    """Returns the packages for every platform. Raises InvalidArgument, because a line passed over would look clean."""
+    found = []
+    for number, line in enumerate(text.splitlines(), start=1):
+        line = line.partition("#")[0].partition(" --hash")[0].rstrip(" \\").strip()  # noqa: PLW2901
+        if not line or (line.startswith("-") and not line.startswith(_INCLUDING)):
+            continue
+        if (pin := _pin(line)) is None:
+            raise InvalidArgument("advisories.not_pinned", f"line {number} of {name} pins no version", hint=_HINT)
+        found.append(Component(name=pin[0], version=pin[1], places=(f"{name}:{number}",)))
+    if not found:
+        raise InvalidArgument("advisories.not_pinned", f"{name} names no package", hint=_HINT)
+    return found
+
+
+def _pin(line: str) -> tuple[str, str] | None:
+    try:
+        requirement = Requirement(line)
+    except InvalidRequirement:
+        return None
+    exact = [one.version for one in requirement.specifier if one.operator in {"==", "==="} and "*" not in one.version]
+    return (canonicalize_name(requirement.name), normal(exact[0])) if exact else None

@@ -1,0 +1,34 @@
+"""Turns CVSS vectors into ratings. Source: FIRST, CVSS 2, 3.1 and 4.0, "Qualitative Severity Rating Scale"."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import cvss
+
+from dwd.base.formats.advisories import Severity
+from dwd.features.vulnerabilities.core.values import Rating
+
+_BANDS = ((9.0, Severity.CRITICAL), (7.0, Severity.HIGH), (4.0, Severity.MEDIUM), (0.0, Severity.LOW))
+_VECTOR_CHARS_MAX = 200
+
+
+def rating_of(vectors: Iterable[str]) -> Rating | None:
+    """Returns the worst rating of the vectors that can be read. Version 2 counts only where there is no later one."""
+    rated = [rating for vector in vectors if (rating := _rated(vector))]
+    return worst([one for one in rated if one.vector.startswith("CVSS:")] or rated)
+
+
+def worst(ratings: Iterable[Rating | None]) -> Rating | None:
+    return max(
+        filter(None, ratings), key=lambda one: (list(Severity).index(one.severity), one.score or 0), default=None
+    )
+
+
+def _rated(vector: str) -> Rating | None:
+    kind = {"CVSS:4": cvss.CVSS4, "CVSS:3": cvss.CVSS3}.get(vector[:6], cvss.CVSS2)
+    try:
+        score = float(kind(vector[:_VECTOR_CHARS_MAX]).base_score)
+    except cvss.CVSSError:
+        return None
+    return Rating(severity=next(band for least, band in _BANDS if score >= least), score=score, vector=vector)

@@ -1,0 +1,121 @@
+"""Lays a scan out as a sentence, as HTML and as SARIF.
+
+Source: OASIS, "Static Analysis Results Interchange Format" 2.1.0.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable
+from typing import Any
+from urllib.parse import quote
+
+from dwd.base.formats.advisories import Severity
+from dwd.base.reports.html_form import as_html
+from dwd.base.reports.sheet import Section, Sheet
+from dwd.base.units import counted, first_few, format_time
+from dwd.base.version import VERSION
+from dwd.features.vulnerabilities.core.values import Scan, Vulnerability
+
+YANKED = "YANKED-"
+"""Begins the id of the finding that a release was withdrawn from the package index."""
+_SCORES = {Severity.LOW: 2.0, Severity.MEDIUM: 5.5, Severity.HIGH: 8.0, Severity.CRITICAL: 9.5}
+"""Stand for a severity without a score, because GitHub sorts by a number."""
+
+
+def severity_counts(findings: Iterable[Vulnerability]) -> str:
+    """Returns words like "1 critical, 2 low, 1 ignored"."""
+    counts = Counter("ignored" if one.ignored else one.severity for one in findings)
+    return ", ".join(f"{count} {kind}" for kind, count in counts.items())
+
+
+def summary(scan: Scan) -> str:
+    found = (
+        f"{counted(len(scan.findings), 'finding')} ({severity_counts(scan.findings)})"
+        if scan.findings
+        else "no finding"
+    )
+    components = counted(len(scan.components), "component")
+    if scan.doubts:
+        return f"{found} so far, but not all of {components} could be checked"
+    return f"{found} in {components}"
+
+
+def score(finding: Vulnerability) -> str:
+    return f"{finding.rating.score:.1f}" if finding.rating and finding.rating.score is not None else "-"
+
+
+def html(scan: Scan) -> bytes:
+    findings = [
+        (
+            " ".join((one.id, *one.aliases)),
+            f"{one.severity} {score(one)}".removesuffix(" -"),
+            str(one.component),
+            one.fixed_in or "-",
+            " ".join(filter(None, ("new," * one.is_new, one.state, one.ignored))),
+            one.summary,
+        )
+        for one in scan.findings
+    ]
+    head = ("Advisory", "Severity", "Component", "Fixed in", "State", "Summary")
+    components = [(one.name, one.version, one.licence, first_few(one.places)) for one in scan.components]
+    sections = (
+        Section("Why this may not be all", (100,), (), [(one,) for one in scan.doubts]),
+        Section("Findings", (23, 10, 15, 9, 13, 30), head, findings),
+        Section("Gone since the last scan", (50, 50), (), [(one.id, str(one.component)) for one in scan.gone]),
+        Section("Notes", (100,), (), [(one,) for one in scan.notes]),
+        Section("Sources", (100,), (), [(one,) for one in scan.sources]),
+        Section("Components", (28, 14, 22, 36), ("Name", "Version", "Licence", "Found in"), components),
+    )
+    said = f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings fail from {scan.fail_on} on."
+    return as_html(Sheet(title="Scan of dependencies", verdict=scan.verdict, summary=said, sections=sections))
+
+
+def sarif(scan: Scan) -> bytes:
+    """A scan with a doubt is a run that did not succeed, so that no reader closes its alerts because of it.
+
+    Ignored findings are no results, because GitHub opens an alert even for a result that is suppressed.
+    """
+    rules = list({one.id: _rule(one) for one in scan.findings}.values())
+    doubts = [{"level": "error", "message": {"text": one}} for one in scan.doubts]
+    notes = [{"level": "note", "message": {"text": one}} for one in scan.notes]
+    run = {
+        "tool": {"driver": {"name": "dwctl security scan", "version": VERSION, "rules": rules}},
+        "invocations": [{"executionSuccessful": not doubts, "toolExecutionNotifications": doubts + notes}],
+        "results": [_result(one) for one in scan.findings if not one.ignored],
+        "properties": {"ignored": [_result(one) for one in scan.findings if one.ignored]},
+    }
+    return json.dumps({"version": "2.1.0", "runs": [run]}, indent=1).encode()
+
+
+def _rule(finding: Vulnerability) -> dict[str, Any]:
+    rating = finding.rating
+    number = _SCORES[Severity.HIGH] if rating is None else rating.score or _SCORES[rating.severity]
+    site = "nvd.nist.gov/vuln/detail" if finding.id.startswith("CVE-") else "osv.dev/vulnerability"
+    return {
+        "id": finding.id,
+        "shortDescription": {"text": finding.summary or finding.id},
+        **({} if finding.id.startswith(YANKED) else {"helpUri": f"https://{site}/{quote(finding.id, safe='')}"}),
+        "properties": {"security-severity": f"{number:.1f}", "tags": ["security"], "aliases": finding.aliases},
+    }
+
+
+def _result(finding: Vulnerability) -> dict[str, Any]:
+    fix = f"Version {finding.fixed_in} fixes it." if finding.fixed_in else "No fix is known."
+    # Readers show the first location, and can do so only for the line of a file.
+    places = sorted(finding.component.places, key=lambda place: ":" not in place)
+    return {
+        "ruleId": finding.id,
+        "level": "error" if finding.fails else "warning",
+        "message": {"text": f"{finding.component} is affected by {finding.id} ({finding.severity}). {fix}"},
+        "locations": [_location(place) for place in places[:10]],
+        "partialFingerprints": {"advisory/v1": f"{finding.component.subject}@{finding.component.version}/{finding.id}"},
+        "suppressions": [{"kind": "external", "justification": finding.ignored}] if finding.ignored else [],
+    }
+
+
+def _location(place: str) -> dict[str, Any]:
+    file, _, line = place.rpartition(":")
+    where = {"artifactLocation": {"uri": quote(file or place)}, "region": {"startLine": int(line) if file else 1}}
+    return {"physicalLocation": where}

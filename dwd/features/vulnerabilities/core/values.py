@@ -1,0 +1,190 @@
+"""What a scan is made of.
+
+Hazard: a `Scan` is kept as JSON by nodes, by dwctl and by people. Its types may only gain fields, with defaults.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from enum import StrEnum
+
+from dwd.base.formats.advisories import Severity
+
+PYPI = "pypi"
+CPE = "cpe"
+TEXT_CHARS_MAX = 200
+VERSIONS_UNKNOWN = "Affected versions unknown: "
+"""Begins the summary of an advisory that counts for every version, because it names none that can be compared."""
+
+
+class ScanOutcome(StrEnum):
+    CLEAN = "clean"
+    TOLERATED = "tolerated"
+    """Every finding is ignored, or below the threshold."""
+    UNKNOWN = "unknown"
+    VULNERABLE = "vulnerable"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Component:
+    """One version of a Python package or of a native library."""
+
+    name: str
+    version: str
+    cpe: str = ""
+    """The vendor and the product of a native library, like "sqlite:sqlite". A Python package has none."""
+    places: tuple[str, ...] = ()
+    """Where it was found: "installed", a line of a lock like "requirements.lock:12", or the names of nodes."""
+    licence: str = ""
+    needs: tuple[str, ...] = ()
+    """The subjects of the components that it depends on or carries."""
+
+    @property
+    def subject(self) -> str:
+        """What advisories are filed under: "pypi/aiohttp" or "cpe/sqlite:sqlite"."""
+        return f"{CPE}/{self.cpe}" if self.cpe else f"{PYPI}/{self.name}"
+
+    def __str__(self) -> str:
+        return f"{self.name} {self.version}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VersionRange:
+    """Affected versions: `first` and `last` are among them, `after` and `fixed` are not. An empty bound is open."""
+
+    first: str = ""
+    after: str = ""
+    last: str = ""
+    fixed: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rating:
+    """`score` and `vector` are those of CVSS. Some sources name only a severity."""
+
+    severity: Severity
+    score: float | None = None
+    vector: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Advisory:
+    """What one source says about one subject."""
+
+    id: str
+    subject: str
+    aliases: tuple[str, ...] = ()
+    summary: str = ""
+    rating: Rating | None = None
+    spans: tuple[VersionRange, ...] = ()
+    versions: tuple[str, ...] = ()
+    """Affected versions outside the spans."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdvisorySet:
+    """The advisories that the sources returned. Each of `doubts` is a clause that says why some may be missing."""
+
+    advisories: tuple[Advisory, ...] = ()
+    sources: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+    database_unix_ms: int = 0
+    """The date of the database that was read. It is 0 without one, and for one that is dated in the future."""
+
+    def __add__(self, other: AdvisorySet) -> AdvisorySet:
+        return AdvisorySet(
+            advisories=self.advisories + other.advisories,
+            sources=tuple(dict.fromkeys(self.sources + other.sources)),
+            doubts=tuple(dict.fromkeys(self.doubts + other.doubts)),
+            database_unix_ms=max(self.database_unix_ms, other.database_unix_ms),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Vulnerability:
+    """One vulnerability of one component, under all of its names."""
+
+    id: str
+    component: Component
+    aliases: tuple[str, ...] = ()
+    summary: str = ""
+    rating: Rating | None = None
+    fixed_in: str = ""
+    ignored: str = ""
+    """Until when and why it is ignored, if it is."""
+    fails: bool = False
+    is_new: bool = False
+    """The scan before did not have it."""
+
+    @property
+    def severity(self) -> str:
+        return self.rating.severity.value if self.rating else "unrated"
+
+    @property
+    def state(self) -> str:
+        return "ignored" if self.ignored else "fails" if self.fails else "tolerated"
+
+    def reaches(self, threshold: Severity) -> bool:
+        """What nobody has rated counts as high."""
+        order = list(Severity)
+        return order.index(self.rating.severity if self.rating else Severity.HIGH) >= order.index(threshold)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scan:
+    """The findings come worst first. `gone` are those of the scan before that this one no longer has."""
+
+    scanned_unix_ms: int
+    verdict: ScanOutcome
+    fail_on: Severity
+    components: tuple[Component, ...]
+    findings: tuple[Vulnerability, ...]
+    gone: tuple[Vulnerability, ...] = ()
+    sources: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    newest_database_unix_ms: int = 0
+    """The date of the newest database that this scan or one before it has read."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeScan:
+    """What a node found when it last scanned itself. `scanned_unix_ms` is 0 where there is no such scan."""
+
+    node: str
+    verdict: ScanOutcome
+    is_configured: bool = False
+    scanned_unix_ms: int = 0
+    findings: tuple[Vulnerability, ...] = ()
+    sources: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+
+def merged(components: Iterable[Component]) -> tuple[Component, ...]:
+    """Returns each version of each component once, with all of its places."""
+    alike: dict[tuple[str, str, str], list[Component]] = defaultdict(list)
+    for one in components:
+        alike[one.name, one.cpe, one.version].append(one)
+    return tuple(
+        replace(
+            some[0],
+            places=tuple(dict.fromkeys(place for one in some for place in one.places)),
+            licence=max(one.licence for one in some),
+            needs=tuple(sorted({need for one in some for need in one.needs})),
+        )
+        for _, some in sorted(alike.items())
+    )
+
+
+def worst_first(one: Vulnerability) -> tuple[bool, int, float, str, str]:
+    score = one.rating.score if one.rating and one.rating.score else 0.0
+    return bool(one.ignored), -sum(map(one.reaches, Severity)), -score, one.component.name, one.id
+
+
+def sanitized(text: str) -> str:
+    """Returns untrusted text as one short line without terminal control characters."""
+    line = " ".join("".join(one if one.isprintable() else " " for one in text[: 4 * TEXT_CHARS_MAX]).split())
+    return line if len(line) <= TEXT_CHARS_MAX else line[: TEXT_CHARS_MAX - 3] + "..."

@@ -1,0 +1,53 @@
+"""Orders versions, and tells whether an advisory is about one.
+
+Source: PEP 440; the OSV schema, "Evaluation".
+"""
+
+from __future__ import annotations
+
+import operator
+import re
+from collections.abc import Iterable
+
+from packaging.utils import canonicalize_version
+from packaging.version import Version
+
+from dwd.features.vulnerabilities.core.values import CPE, Advisory, VersionRange
+
+_LETTERED = re.compile(r"(\d+(?:\.\d+)*)([a-z]{1,2})")
+
+
+def normal(text: str) -> str:
+    """Spells a package's version in one way, so that "v1.0" of its metadata is "1.0" of a lock."""
+    return canonicalize_version(text, strip_trailing_zero=False)
+
+
+def ordered(text: str, subject: str) -> Version | None:
+    """Returns None for what cannot be ordered. A native library's "1.1.1a" follows "1.1.1", as OpenSSL counts."""
+    if subject.startswith(CPE) and (found := _LETTERED.fullmatch(text)):
+        text = f"{found[1]}.post{sum(ord(letter) - ord('a') + 1 for letter in found[2])}"
+    try:
+        return Version(Version(text).public)
+    except ValueError:
+        return None
+
+
+def within(version: Version, span: VersionRange, subject: str) -> bool:
+    """A bound that cannot be ordered counts as open: a false alarm is better than a miss."""
+    tests = ((span.first, operator.ge), (span.after, operator.gt), (span.last, operator.le), (span.fixed, operator.lt))
+    return all(holds(version, bound) for text, holds in tests if text and (bound := ordered(text, subject)))
+
+
+def affects(advisory: Advisory, version: Version) -> bool:
+    subject = advisory.subject
+    return any(within(version, span, subject) for span in advisory.spans) or any(
+        ordered(text, subject) == version for text in advisory.versions
+    )
+
+
+def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
+    """Returns the lowest later version that fixes it by all these advisories, or nothing where they name none."""
+    told = list(advisories)
+    fixes = {fix: span.fixed for one in told for span in one.spans if (fix := ordered(span.fixed, one.subject))}
+    later = (fix for fix in sorted(fixes) if fix > version and not any(affects(one, fix) for one in told))
+    return next((fixes[fix] for fix in later), "")

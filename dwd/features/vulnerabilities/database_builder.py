@@ -1,0 +1,109 @@
+"""Builds and signs an offline database from OSV's dump and from NVD."""
+
+from __future__ import annotations
+
+import asyncio
+import zipfile
+import zlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.formats.advisories import OSV_DUMP_URL
+from dwd.base.units import MIB
+from dwd.base.user_files import decode
+from dwd.features.vulnerabilities.core import database
+from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.osv import OsvRecord
+from dwd.features.vulnerabilities.core.values import Advisory, sanitized
+from dwd.features.vulnerabilities.inventory import PRODUCTS
+from dwd.features.vulnerabilities.online.nvd import Nvd
+from dwd.net.keys.signing_keys import read_signing_key, write_signing_key
+from dwd.runtime import portable
+from dwd.runtime.private_files import write_private
+
+RECORD_BYTES_MAX = 4 * MIB
+DEPTH_MAX = 64
+RECORDS_MAX = 500_000
+_SUFFIXES = (".json", ".yaml")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Built:
+    count: int
+    as_of_unix_ms: int
+    public_key: str
+
+
+def write_key(path: Path) -> str:
+    """Writes a key that `build` can sign with, and returns its public key. Raises AlreadyExists, StorageFailed."""
+    return write_signing_key(path, code="advisories.key_exists")
+
+
+async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_unix_ms: int) -> Built:
+    """Replaces `out` only with a complete database. Raises InvalidArgument, Unavailable, StorageFailed."""
+    key = read_signing_key(key_file, keygen="dwctl security advisories keygen")
+    advisories, as_of_unix_ms = await asyncio.to_thread(_read_dump, dump, now_unix_ms)
+    products = list(PRODUCTS.values()) if nvd else []
+    try:
+        advisories += await nvd.about(products) if nvd else ()
+    except (Unavailable, Corrupt) as error:
+        hint = "try again, or say --no-nvd: scans then call the native libraries unknown"
+        raise Unavailable("advisories.unreachable", f"asking NVD failed: {error.message}", hint=hint) from None
+    content = database.encode(advisories, as_of_unix_ms=as_of_unix_ms, products=products, sign=key.sign)
+    write_private(out, content, mode=0o644)
+    public = key.public_key().public_bytes_raw().hex()
+    return Built(count=len(advisories), as_of_unix_ms=as_of_unix_ms, public_key=public)
+
+
+def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
+    """Returns the advisories and the time of the last change. Any unreadable record is fatal: it may affect dwd."""
+    found: list[Advisory] = []
+    newest = 0
+    try:
+        for number, (name, content) in enumerate(_files(dump)):
+            if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
+                raise _refused(dump, f"it is too large at {sanitized(name)}")
+            text = decode(content)
+            record = read(OsvRecord, text.encode() if name.endswith(".json") else _yaml(text), sanitized(name))
+            found += record.advisories()
+            if (modified := int(record.modified.timestamp() * 1000)) <= now_unix_ms:
+                newest = max(newest, modified)
+    except Corrupt as error:
+        raise _refused(dump, error.message) from None
+    except (OSError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error, yaml.YAMLError) as error:
+        raise _refused(dump, sanitized(str(error))) from None
+    if not found:
+        raise _refused(dump, "it holds no advisory about a Python package")
+    return found, newest
+
+
+def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
+    if portable.is_dir(dump):
+        for path in sorted(dump.rglob("*")):
+            if path.suffix in _SUFFIXES and not any(part.startswith(".") for part in path.relative_to(dump).parts):
+                with path.open("rb") as file:
+                    yield path.name, file.read(RECORD_BYTES_MAX + 1)
+        return
+    with zipfile.ZipFile(dump) as archive:
+        for name in archive.namelist():
+            if name.endswith(_SUFFIXES):
+                with archive.open(name) as member:
+                    yield name, member.read(RECORD_BYTES_MAX + 1)
+
+
+def _yaml(content: str) -> object:
+    """Leaves every value a string: as a number, the version 1.10 would become 1.1."""
+    depth = 0
+    for event in yaml.parse(content, yaml.CBaseLoader):  # the loader recurses in C, where nothing checks the stack
+        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
+        if depth > DEPTH_MAX:
+            raise yaml.YAMLError("a record is nested too deeply")
+    return yaml.load(content, Loader=yaml.CBaseLoader)  # noqa: S506 - this loader makes only strings, lists and maps
+
+
+def _refused(dump: Path, why: str) -> InvalidArgument:
+    return InvalidArgument("advisories.bad_dump", f"{dump} is no dump of OSV: {why}", hint=f"fetch {OSV_DUMP_URL}")

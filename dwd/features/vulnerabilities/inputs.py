@@ -1,0 +1,63 @@
+"""Loads the input files and the advisories of a scan, for both the nodes and dwctl."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.units import MIB
+from dwd.base.user_files import read_text
+from dwd.features.vulnerabilities.core import database
+from dwd.features.vulnerabilities.core.ignores import Ignore, read_ignores
+from dwd.features.vulnerabilities.core.matcher import day_of
+from dwd.features.vulnerabilities.core.values import AdvisorySet, Component
+from dwd.features.vulnerabilities.online.lookup import Online, ask
+
+TEXT_BYTES_MAX = 16 * MIB
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offline:
+    """A database, and the public key that it must be signed with, in hex."""
+
+    path: Path
+    public_key: str
+    days_max: int
+
+
+async def load_advisories(source: Offline | Online, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
+    """Loads advisories. A faulty source marks them as incomplete. Raises InvalidArgument for a malformed key."""
+    if isinstance(source, Online):
+        return await ask(source, components)
+    return await asyncio.to_thread(_consult, source, components, now_unix_ms)
+
+
+def text_of(path: Path) -> str:
+    """Raises InvalidArgument advisories.file."""
+    try:
+        return read_text(path, bytes_max=TEXT_BYTES_MAX)
+    except OSError as error:
+        message = f"cannot read {path}: {error.strerror}"
+        raise InvalidArgument("advisories.file", message, hint="name another file") from None
+
+
+def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
+    """Raises InvalidArgument."""
+    return read_ignores(text_of(path), str(path), day_of(now_unix_ms)) if path else ()
+
+
+def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
+    if not source.public_key:
+        return AdvisorySet(doubts=(f"the database {source.path} was not used: no public key is given to verify it",))
+    key = database.public_key(source.public_key)
+    try:
+        with source.path.open("rb") as stream:
+            lines = iter(partial(stream.readline, database.LINE_BYTES_MAX), b"")
+            return database.consult(lines, key, components, now_unix_ms=now_unix_ms, days_max=source.days_max)
+    except (OSError, Corrupt) as error:
+        why = error.message if isinstance(error, Corrupt) else str(error.strerror).lower()
+        return AdvisorySet(doubts=(f"the database {source.path} was not used: {why}",))

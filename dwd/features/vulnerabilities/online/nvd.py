@@ -1,0 +1,60 @@
+"""Asks NVD about native libraries, and for the scores that OSV lacks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+
+from dwd.base.errors import Corrupt, Unavailable
+from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.nvd import Cve, NvdPage
+from dwd.features.vulnerabilities.core.products import product_of
+from dwd.features.vulnerabilities.core.values import Advisory, Rating
+from dwd.features.vulnerabilities.online.web import RetryPolicy, fetch
+
+PAGE_CVES = 50
+"""One CVE may list hundreds of products."""
+CVES_MAX = 5_000
+"""Of one query."""
+
+
+class Nvd:
+    """Every call raises Unavailable or Corrupt where the answer is not whole."""
+
+    def __init__(self, url: str, patience: RetryPolicy) -> None:
+        self._url, self._patience = url, patience
+
+    async def about(self, products: Iterable[str]) -> list[Advisory]:
+        """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
+        found: list[Advisory] = []
+        for product in sorted(products):
+            told = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
+            if not told:  # each of them has had a CVE, so NVD has renamed it or has lost its data
+                raise Corrupt("advisories.malformed", f"it knows nothing of {product}")
+            known = product_of(product)
+            if known.cna:
+                told |= await self._advisories(product, {"sourceIdentifier": known.cna})
+            for keyword in known.keywords:
+                told |= await self._advisories(product, {"keywordSearch": keyword})
+            found += told.values()
+        return found
+
+    async def rating(self, cve: str) -> Rating | None:
+        return next(iter([one.rating() async for one in self._cves({"cveId": cve})]), None)
+
+    async def _advisories(self, product: str, query: dict[str, str]) -> dict[str, Advisory]:
+        return {cve.id: advisory async for cve in self._cves(query) if (advisory := cve.advisory(product))}
+
+    async def _cves(self, query: dict[str, str]) -> AsyncIterator[Cve]:
+        start, total = 0, 1
+        while start < total:
+            paging = {"startIndex": str(start), "resultsPerPage": str(PAGE_CVES)}
+            if (body := await fetch(self._url, query | paging, self._patience)) is None:
+                raise Unavailable("advisories.unreachable", "it answered with the status 404")
+            page = await asyncio.to_thread(read, NvdPage, body, "its answer")
+            shrank = start > 0 and page.total < total  # later records have moved to pages that were read already
+            if page.start != start or page.total > CVES_MAX or shrank or (start < page.total and not page.entries):
+                raise Corrupt("advisories.malformed", "its pages do not add up")
+            start, total = start + len(page.entries), page.total
+            for entry in page.entries:
+                yield entry.cve

@@ -1,0 +1,165 @@
+"""Runs pip-audit, which asks OSV, and the pip beside it, which knows the releases that were yanked.
+
+Neither installs or builds anything, so no code of a package runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import subprocess
+import tempfile
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from itertools import zip_longest
+from pathlib import Path
+
+from packaging.utils import canonicalize_name
+
+from dwd.base.errors import Corrupt, Unavailable
+from dwd.base.units import KIB, MIB, first_few
+from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
+from dwd.features.vulnerabilities.core.reports import YANKED
+from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitized
+from dwd.features.vulnerabilities.core.versions import ordered
+from dwd.runtime.processes import ended
+
+RUN_SECONDS = 600.0
+OUTPUT_BYTES_MAX = 16 * MIB
+
+
+class _Vulnerability(ExternalModel):
+    id: Word
+    aliases: tuple[Word, ...] = ()
+    description: str = ""
+    fix_versions: tuple[Word, ...] = ()
+
+
+class _Dependency(ExternalModel):
+    name: str
+    vulns: tuple[_Vulnerability, ...] | None = None
+    """None where pip-audit passed the package over."""
+
+
+class _Audit(ExternalModel):
+    dependencies: tuple[_Dependency, ...]
+
+
+class _Named(ExternalModel):
+    name: str
+
+
+class _Release(ExternalModel):
+    metadata: _Named
+    is_yanked: bool
+
+
+class _Installation(ExternalModel):
+    install: tuple[_Release, ...]
+
+
+def located(pip_audit: str) -> Path:
+    """Takes a path, or a name on the PATH. Raises Unavailable."""
+    if (found := shutil.which(pip_audit)) is None:
+        raise Unavailable("advisories.no_program", f"{pip_audit} is not installed")
+    return Path(found).resolve()
+
+
+async def audited(program: Path, packages: Sequence[Component], osv_url: str) -> list[Advisory]:
+    """Returns advisories without ratings, each for one version. Raises Unavailable, Corrupt."""
+    found = []
+    options = ("--vulnerability-service", "osv", "--osv-url", f"{osv_url.rstrip('/')}/query", "--format", "json")
+    for batch in _batches(packages):
+        words = (str(program), *options, "--no-deps", "--disable-pip", "--strict", "--progress-spinner", "off")
+        said = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
+        audit = await asyncio.to_thread(read, _Audit, said, "its report")
+        told = {canonicalize_name(one.name): one.vulns for one in audit.dependencies if one.vulns is not None}
+        _require_all(batch, told)
+        found += [_advisory(one, package) for package in batch for one in told[canonicalize_name(package.name)]]
+    return found
+
+
+async def yanked(program: Path, packages: Sequence[Component]) -> list[Advisory]:
+    """Asks the index that pip is configured for. Raises Unavailable, also for a release that is gone; Corrupt."""
+    found = []
+    options = ("--dry-run", "--no-deps", "--ignore-installed", "--only-binary", ":all:", "--report", "-", "--quiet")
+    for batch in _batches(packages):
+        words = (str(program.with_name("python")), "-m", "pip", "install", *options, "--disable-pip-version-check")
+        said = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
+        report = await asyncio.to_thread(read, _Installation, said, "its report")
+        told = {canonicalize_name(one.metadata.name): one.is_yanked for one in report.install}
+        _require_all(batch, told)
+        found += [_withdrawal(one) for one in batch if told[canonicalize_name(one.name)]]
+    return found
+
+
+def _batches(packages: Iterable[Component]) -> list[list[Component]]:
+    """Both programs take one version of a package at a time."""
+    versions: dict[str, list[Component]] = defaultdict(list)
+    for one in packages:
+        versions[one.name].append(one)
+    return [list(filter(None, batch)) for batch in zip_longest(*versions.values())]
+
+
+def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
+    if lacking := sorted({one.name for one in batch}.difference(answered)):
+        raise Corrupt("advisories.malformed", f"it says nothing of {first_few(lacking)}")
+
+
+def _advisory(told: _Vulnerability, package: Component) -> Advisory:
+    subject = package.subject
+    version = ordered(package.version, subject)
+    later = (fix for fix in told.fix_versions if (place := ordered(fix, subject)) and version and place > version)
+    fix = next(later, "")
+    span = (
+        VersionRange(first=package.version, fixed=fix)
+        if fix
+        else VersionRange(first=package.version, last=package.version)
+    )
+    return Advisory(
+        id=told.id, subject=subject, aliases=told.aliases, summary=sanitized(told.description), spans=(span,)
+    )
+
+
+def _withdrawal(package: Component) -> Advisory:
+    return Advisory(
+        id=f"{YANKED}{package.name}-{package.version}",
+        subject=package.subject,
+        summary="Its authors have withdrawn this release from the package index",
+        versions=(package.version,),
+    )
+
+
+async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set[int]) -> bytes:
+    """Returns what the program prints about the packages. It runs in an empty folder, and is killed on cancellation."""
+    try:
+        with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+            pins = Path(folder, "pins.txt")
+            await asyncio.to_thread(pins.write_text, "".join(f"{one.name}=={one.version}\n" for one in packages))
+            # The loop's own way would fork the daemon, with gRPC's threads at work.
+            child = subprocess.Popen(  # noqa: ASYNC220, S603 - the operator names the program, and no shell reads words
+                [*words, "--requirement", pins.name], cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err
+            )
+            try:
+                async with asyncio.timeout(RUN_SECONDS):
+                    code = await ended(child)
+            finally:
+                child.kill()
+                await ended(child)
+            out.seek(0)
+            err.seek(max(0, err.tell() - KIB))
+            said, complaint = out.read(OUTPUT_BYTES_MAX), err.read(KIB).decode(errors="replace")
+    except TimeoutError:
+        raise Unavailable("advisories.unreachable", f"it did not end within {RUN_SECONDS:g} s") from None
+    except OSError as error:
+        raise Unavailable("advisories.no_program", f"it cannot be run: {error.strerror}") from None
+    if code not in fine or not said:
+        raise Unavailable("advisories.unreachable", _cause(complaint) or f"it ended with {code}")
+    return said
+
+
+def _cause(complaint: str) -> str:
+    """Returns the last line of a complaint. Of a traceback it keeps the kind of error, as the text may quote a URL."""
+    last = complaint.strip().rpartition("\n")[2]
+    kind = last.partition(":")[0]
+    return sanitized(kind.rpartition(".")[2] if kind.endswith("Error") else last)

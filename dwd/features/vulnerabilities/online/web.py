@@ -1,0 +1,66 @@
+"""Fetches documents from the services of advisories.
+
+Their addresses come from a node's own file or from dwctl's command line, never from a call. So they may be private
+ones, and the proxy of the environment is used, as pip-audit uses it. The guard of addresses then sees the proxy's.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+
+import aiohttp
+
+from dwd.base.errors import Unavailable
+from dwd.base.units import KIB, MIB
+from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, failure_of
+from dwd.net.http.tls import client_context
+
+ANSWER_BYTES_MAX = 16 * MIB
+ATTEMPTS = 4
+_PASSING = frozenset({403, 429, 500, 502, 503, 504})
+"""NVD answers 403 to a caller who is too fast."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetryPolicy:
+    answer_seconds: float = 60.0
+    retry_seconds: float = 16.0
+    """Two such waits outlast the 30 s in which NVD counts a caller's requests."""
+
+
+async def fetch(url: str, query: Mapping[str, str], patience: RetryPolicy) -> bytes | None:
+    """Returns None where there is no such document. Raises Unavailable advisories.unreachable."""
+    status = 0
+    for attempt in range(ATTEMPTS):
+        if attempt:
+            await asyncio.sleep(patience.retry_seconds)
+        status, body = await _get(url, query, patience.answer_seconds)
+        if status in {HTTPStatus.OK, HTTPStatus.NOT_FOUND}:
+            return body if status == HTTPStatus.OK else None
+        if status not in _PASSING:
+            break
+    raise Unavailable("advisories.unreachable", f"it answered with the status {status}")
+
+
+async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int, bytes]:
+    body = bytearray()
+    try:
+        tls = await asyncio.to_thread(client_context)
+        connector = aiohttp.TCPConnector(ssl=tls, socket_factory=ANYWHERE.open_socket)
+        async with (
+            asyncio.timeout(seconds),
+            aiohttp.ClientSession(connector=connector, trust_env=True) as session,
+            session.get(url, params=query, allow_redirects=False) as answer,
+        ):
+            async for piece in answer.content.iter_chunked(64 * KIB):
+                body += piece
+                if len(body) > ANSWER_BYTES_MAX:
+                    raise Unavailable("advisories.unreachable", "its answer is too long")
+            return answer.status, bytes(body)
+    except aiohttp.ClientConnectorDNSError as error:
+        raise Unavailable("advisories.unreachable", f"the name {error.host} was not resolved") from None
+    except HTTP_FAILURES as error:
+        raise Unavailable("advisories.unreachable", failure_of(error, seconds)) from None

@@ -1,0 +1,162 @@
+"""The worker by which a node scans itself.
+
+Invariants: the gauges and `standing` never call a scan clean that is overdue, or that was made of other components.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base import subjects
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, StorageFailed
+from dwd.base.formats.advisories import Severity
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import DAY_SECONDS, first_few
+from dwd.base.version import VERSION
+from dwd.features.vulnerabilities.core.ignores import Ignore
+from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
+from dwd.features.vulnerabilities.core.reports import severity_counts
+from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, NodeScan, Scan, ScanOutcome
+from dwd.features.vulnerabilities.inputs import Offline, ignores_of, load_advisories
+from dwd.features.vulnerabilities.online.lookup import Online
+from dwd.meta.core.command_versions import TOO_EARLY
+from dwd.meta.core.control.events import commands
+from dwd.meta.events import Proposing
+from dwd.runtime.files import Files
+from dwd.runtime.worker import Progress
+
+RETRY_SECONDS = 900
+"""After a scan with a doubt."""
+RECORD_SECONDS = 10.0
+UNTOLD_MAX = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """How a node scans itself, and the file in which it keeps its last scan."""
+
+    node: str
+    source: Offline | Online
+    ignore: Path | None
+    fail_on: Severity
+    period_seconds: int
+    kept_at: Path
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Kept:
+    scan: Scan
+    inputs: str
+    """A hash of all that the scan was made from."""
+
+
+class ScanWatch:
+    """Scans when the period is over, and when the components, the database or the ignored findings have changed."""
+
+    name = "advisories.scan"
+    idle_seconds = 30.0
+
+    def __init__(
+        self,
+        plan: Plan,
+        *,
+        components: Callable[[], Awaitable[tuple[Component, ...]]],
+        files: Files,
+        meta: Proposing,
+        clock: Clock,
+    ) -> None:
+        self._plan, self._components, self._files, self._meta, self._clock = plan, components, files, meta, clock
+        self._kept: _Kept | None = None
+        self._untold: list[commands.RecordEvent] = []
+
+    def standing(self) -> NodeScan | None:
+        """Returns None until the node knows what it runs, and has a scan of that."""
+        if self._kept is None:
+            return None
+        scan, verdict, doubts = self._kept.scan, self._kept.scan.verdict, self._kept.scan.doubts
+        if self._age_seconds(scan) > self._plan.period_seconds + DAY_SECONDS:
+            doubts += (f"the next scan is overdue: see the worker {self.name}",)
+            verdict = verdict if verdict is ScanOutcome.VULNERABLE else ScanOutcome.UNKNOWN
+        return NodeScan(
+            node=self._plan.node,
+            verdict=verdict,
+            is_configured=True,
+            scanned_unix_ms=scan.scanned_unix_ms,
+            findings=scan.findings,
+            sources=scan.sources,
+            doubts=doubts,
+            notes=scan.notes,
+        )
+
+    async def work(self) -> Progress:
+        plan, components, now = self._plan, await self._components(), self._clock.unix_ms()
+        last = self._kept or await asyncio.to_thread(self._load)
+        ignores, trouble, inputs = await asyncio.to_thread(self._look, components, now)
+        if last and last.inputs == inputs and not self._is_due(last.scan):
+            self._kept = last
+        else:
+            known, before = await load_advisories(plan.source, components, now) + trouble, last.scan if last else None
+            scan = await asyncio.to_thread(
+                evaluate, components, known, now_unix_ms=now, fail_on=plan.fail_on, ignores=ignores, before=before
+            )
+            self._kept = kept = _Kept(scan=scan, inputs=inputs)
+            self._untold = [*self._untold, *_events(plan.node, scan, before)][-UNTOLD_MAX:]
+            await asyncio.to_thread(lambda: self._files.write_durably(plan.kept_at, to_json(kept)))
+        await self._tell()
+        return Progress.IDLE
+
+    async def _tell(self) -> None:
+        """A node that has just started knows no version of control yet, and is refused. It tells the next time."""
+        try:
+            while self._untold:
+                await self._meta.control(self._untold[0], deadline=self._clock.monotonic() + RECORD_SECONDS)
+                del self._untold[0]
+        except Conflict as error:
+            if error.code != TOO_EARLY:
+                raise
+
+    def _load(self) -> _Kept | None:
+        with suppress(NotFound, StorageFailed, Corrupt):
+            return from_json(_Kept, self._files.read(self._plan.kept_at))
+        return None
+
+    def _look(self, components: Sequence[Component], now: int) -> tuple[tuple[Ignore, ...], AdvisorySet, str]:
+        """Returns the ignored findings, what is wrong with their file, and the hash of all inputs."""
+        plan, today = self._plan, day_of(now)
+        try:
+            ignores, trouble = ignores_of(plan.ignore, now), AdvisorySet()
+        except InvalidArgument as error:
+            ignores, trouble = (), AdvisorySet(doubts=(error.message,))
+        inputs: list[object] = [VERSION, plan, components, trouble, [one for one in ignores if one.until >= today]]
+        if isinstance(plan.source, Offline):
+            with suppress(OSError):
+                stat = plan.source.path.stat()
+                inputs += [stat.st_ino, stat.st_ctime_ns, stat.st_size, today]  # it goes stale by the day
+        return ignores, trouble, hashlib.sha256(repr(inputs).encode()).hexdigest()
+
+    def _is_due(self, scan: Scan) -> bool:
+        return not 0 <= self._age_seconds(scan) < (RETRY_SECONDS if scan.doubts else self._plan.period_seconds)
+
+    def _age_seconds(self, scan: Scan) -> float:
+        return (self._clock.unix_ms() - scan.scanned_unix_ms) / 1000
+
+
+def _events(node: str, scan: Scan, before: Scan | None) -> Iterator[commands.RecordEvent]:
+    failing = [one for one in scan.findings if one.fails]
+    failed = {one.id for one in before.findings if one.fails} if before else set()
+    about, key = (subjects.node(node),), f"advisories/{node}/{scan.scanned_unix_ms}"
+    if new := [one for one in failing if one.id not in failed]:
+        names = first_few(dict.fromkeys(one.component for one in new))
+        text = f"{node} runs components with known vulnerabilities ({severity_counts(new)}): {names}"
+        yield commands.RecordEvent(
+            kind="advisories.found", text=text, about=about, severity=commands.Severity.WARNING, key=key
+        )
+    elif failed and not failing:
+        text = f"the scan of {node} has no finding left that fails"
+        yield commands.RecordEvent(kind="advisories.cleared", text=text, about=about, key=key)

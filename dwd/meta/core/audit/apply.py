@@ -1,0 +1,168 @@
+"""Carries out the commands of the group `audit`.
+
+Invariants:
+* a chunk lies in one span, and a span under one root, so trimming cuts neither;
+* the records under one root were all taken in the same hour.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import assert_never
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.formats.audit.merkle import Tree
+from dwd.base.formats.audit.records import GENESIS, HASH_BYTES, record_hash
+from dwd.base.formats.audit.roots import ROOT_RECORDS_MAX
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.units import HOUR_MS
+from dwd.meta.core.audit.chunks import in_chunks, join_events, summary_of
+from dwd.meta.core.audit.commands import AppendActs, CutRoot, SignRoot, TrailCommand, TrimTrail
+from dwd.meta.core.audit.rows import audit_log_row, root_numbered, roots_made
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import INTEGER_MAX, At, Tx
+
+SPAN_RECORDS = 256
+"""A span takes no further chunk once it has so many."""
+TRIMMED_SPANS = 16
+"""One command deletes at most so many."""
+STREAMS_MAX = 16_384
+
+
+@dataclass(slots=True)
+class _Span:
+    first: int
+    last: int
+    earliest_ms: int
+    latest_ms: int
+    terms: bytes
+
+
+def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
+    """Applies the command, or raises DwError before the first write."""
+    chain, existed, more = _Chain(tx), False, False
+    match command:
+        case AppendActs():
+            existed = not _append(tx, chain, command, at)
+        case CutRoot():
+            if command.through > chain.row.cut:
+                chain.cut()
+        case SignRoot():
+            _sign(tx, chain, command)
+        case TrimTrail():
+            more = _trim(tx, chain, command.root)
+        case _:
+            assert_never(command)
+    chain.save()
+    return Receipt(index=at.index, stamp=at.stamp, existed=existed, more=more)
+
+
+class _Chain:
+    """The tail of the audit log during one command. `save` writes it."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self.row = row = audit_log_row(tx)
+        peaks = (row.peaks[at : at + HASH_BYTES] for at in range(0, len(row.peaks), HASH_BYTES))
+        self._tree = Tree(row.last - row.cut, peaks)
+        newest = tx.row("SELECT * FROM spans ORDER BY first DESC LIMIT 1")
+        self._span = _Span(*newest) if newest and newest[1] > row.cut else None
+
+    def add(self, acts: Sequence[bytes], stamp: Stamp, node: int) -> None:
+        """Appends one chunk."""
+        row = self.row
+        if self._tree.size + len(acts) > ROOT_RECORDS_MAX or _hour(stamp) != _hour(row.stamp):
+            self.cut()
+        self._tx.run(
+            "INSERT INTO chunks VALUES (?, ?, ?, ?, ?)", (row.last + 1, stamp, node, row.hash, join_events(acts))
+        )
+        digest, add_leaf = row.hash, self._tree.add
+        for sequence, act in enumerate(acts, row.last + 1):
+            digest = record_hash(sequence, stamp, node, digest, act)
+            add_leaf(digest)
+        row.last, row.hash, row.stamp = row.last + len(acts), digest, stamp
+
+    def index(self, times: Sequence[int], terms: Sequence[bytes]) -> None:
+        """Enters the chunk that was just added into the newest span."""
+        if self._span is not None and self._span.last - self._span.first + 1 >= SPAN_RECORDS:
+            self._close_span()
+        if self._span is None:
+            self._span = _Span(self.row.last - len(times) + 1, 0, times[0], times[0], b"")
+        span = self._span
+        span.last = self.row.last
+        span.earliest_ms, span.latest_ms = min(span.earliest_ms, *times), max(span.latest_ms, *times)
+        span.terms += b"".join([term for term in terms if term not in span.terms])
+
+    def cut(self) -> None:
+        """Makes a root of the records that have none, if there are any."""
+        row, number = self.row, roots_made(self._tx) + 1
+        if row.last == row.cut:
+            return
+        before = root_numbered(self._tx, number - 1)
+        previous = GENESIS if before is None else before.digest
+        root = (number, row.cut + 1, row.last, row.stamp, self._tree.root(), row.hash, previous)
+        self._tx.run("INSERT INTO roots VALUES (?, ?, ?, ?, ?, ?, ?, x'')", root)
+        row.cut, self._tree = row.last, Tree()
+        self._close_span()
+
+    def save(self) -> None:
+        self._close_span()
+        row, peaks = self.row, b"".join(self._tree.peaks)
+        values = (row.first, row.last, row.hash, row.stamp, row.cut, peaks, row.signed)
+        self._tx.run("INSERT OR REPLACE INTO trail VALUES (1, ?, ?, ?, ?, ?, ?, ?)", values)
+
+    def _close_span(self) -> None:
+        span, self._span = self._span, None
+        if span is not None:
+            values = (span.first, span.last, span.earliest_ms, span.latest_ms, span.terms)
+            self._tx.run("INSERT OR REPLACE INTO spans VALUES (?, ?, ?, ?, ?)", values)
+
+
+def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
+    """Returns whether the batch is new."""
+    known = tx.row("SELECT number FROM streams WHERE stream = ?", (command.stream,))
+    if known is not None and command.number <= known[0]:
+        return False
+    try:
+        chunks = [(acts, *summary_of(acts)) for acts in in_chunks(command.acts)]
+    except ValueError as error:
+        raise InvalidArgument("audit.malformed", f"a batch of the audit trail is refused: {error}") from error
+    if any(max(times) > INTEGER_MAX for _, times, _ in chunks):
+        raise InvalidArgument("audit.malformed", "a batch of the audit trail is refused: a time means nothing")
+    for acts, times, terms in chunks:
+        chain.add(acts, at.stamp, command.node)
+        chain.index(times, terms)
+    tx.run("INSERT OR REPLACE INTO streams VALUES (?, ?, ?)", (command.stream, command.number, at.index))
+    if known is None:
+        oldest = "SELECT stream FROM streams ORDER BY used DESC LIMIT -1 OFFSET ?"
+        tx.run_many("DELETE FROM streams WHERE stream = ?", list(tx.rows(oldest, (STREAMS_MAX,))))
+    return True
+
+
+def _sign(tx: Tx, chain: _Chain, command: SignRoot) -> None:
+    root = root_numbered(tx, command.number)
+    if root is None or root.digest != command.digest or command.number > chain.row.signed + 1:
+        raise Conflict("audit.other_root", f"root {command.number} is not the one that the trail has to have signed")
+    if command.number > chain.row.signed:
+        tx.run("UPDATE roots SET signature = ? WHERE number = ?", (command.signature, command.number))
+        chain.row.signed = command.number
+
+
+def _trim(tx: Tx, chain: _Chain, number: int) -> bool:
+    """Returns whether records under that root are left."""
+    root = root_numbered(tx, number)
+    if root is None or number > chain.row.signed:
+        raise InvalidArgument("audit.no_such_root", f"the trail has no signed root {number}")
+    spans = list(tx.rows("SELECT last FROM spans WHERE first <= ? ORDER BY first LIMIT ?", (root.last, TRIMMED_SPANS)))
+    if not spans:
+        return False
+    (through,) = spans[-1]
+    tx.run("DELETE FROM chunks WHERE first <= ?", (through,))
+    tx.run("DELETE FROM spans WHERE first <= ?", (through,))
+    chain.row.first = through + 1
+    return bool(through < root.last)
+
+
+def _hour(stamp: int) -> int:
+    return stamp_ms(Stamp(stamp)) // HOUR_MS

@@ -1,0 +1,84 @@
+"""The encoding of audit records in rows and in answers. Numbers are big-endian.
+
+events of a chunk   u32 length | event, for each
+terms of a span     u32 CRC-32 of a text, for each text that the span's events have in a field of `INDEXED`
+packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | event
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from zlib import crc32
+
+from dwd.base.errors import Corrupt
+from dwd.base.formats.audit.events import ACT_HEAD, TEXT_FIELDS
+from dwd.base.formats.audit.records import Record
+from dwd.base.units import KIB
+
+CHUNK_RECORDS = 32
+CHUNK_BYTES = 32 * KIB
+"""A chunk ends at either limit. Whoever reads one record of it hashes them all."""
+INDEXED = tuple(
+    TEXT_FIELDS.index(name)
+    for name in ("kind", "outcome", "action", "user", "credential", "address", "bucket", "request_id")
+)
+
+_LENGTH = struct.Struct(">I")
+PACKED_HEAD = struct.Struct(">QQQ32s32sI")
+
+
+def in_chunks(acts: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
+    start = size = 0
+    for end, act in enumerate(acts, 1):
+        size += len(act)
+        if end - start == CHUNK_RECORDS or size >= CHUNK_BYTES or end == len(acts):
+            yield acts[start:end]
+            start, size = end, 0
+
+
+def join_events(acts: Iterable[bytes]) -> bytes:
+    return b"".join([_LENGTH.pack(len(act)) + act for act in acts])
+
+
+def split_events(joined: bytes) -> list[bytes]:
+    """Raises Corrupt."""
+    acts, end = [], 0
+    while end + _LENGTH.size < len(joined):
+        start = end + _LENGTH.size
+        end = start + _LENGTH.unpack_from(joined, end)[0]
+        acts.append(joined[start:end])
+    if end != len(joined) or not acts:
+        raise Corrupt("audit.malformed", "these bytes are no run of acts")
+    return acts
+
+
+def term_of(text: bytes) -> bytes:
+    return _LENGTH.pack(crc32(text))
+
+
+def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
+    """Returns the events' times, and their terms in a fixed order. Raises ValueError for a malformed event."""
+    times, texts = [], dict[bytes, None]()
+    for act in acts:
+        if len(act) < ACT_HEAD.size:
+            raise ValueError("an act is too short")
+        _, at_ms, *lengths = ACT_HEAD.unpack_from(act)
+        ends = list(accumulate(lengths, initial=ACT_HEAD.size))
+        if ends[-1] != len(act):
+            raise ValueError("the lengths of an act do not add up")
+        times.append(at_ms)
+        for at in INDEXED:
+            texts[act[ends[at] : ends[at + 1]]] = None
+    return times, [term_of(text) for text in texts if text]
+
+
+def unpack_records(packed: bytes) -> tuple[Record, ...]:
+    records, end = [], 0
+    while end < len(packed):
+        sequence, stamp, node, previous, digest, length = PACKED_HEAD.unpack_from(packed, end)
+        end += PACKED_HEAD.size + length
+        body = packed[end - length : end]
+        records.append(Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest))
+    return tuple(records)

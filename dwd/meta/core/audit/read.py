@@ -1,0 +1,197 @@
+"""Answers queries about the audit log.
+
+Invariants:
+* a record is returned only after the hash of its whole chunk has matched the hash in the next row;
+* the end of a selection depends only on the query and the records, so the answers of replicas can be compared.
+"""
+
+from __future__ import annotations
+
+from hashlib import sha256
+from typing import Any
+
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
+from dwd.base.formats.audit.records import record_hash
+from dwd.base.ids import Stamp
+from dwd.base.units import MIB
+from dwd.meta.core.audit.chunks import INDEXED, PACKED_HEAD, split_events, term_of
+from dwd.meta.core.audit.commands import GetTrailHead, ListRoots, RootsAnswer, Selection, SelectRecords, TrailHead
+from dwd.meta.core.audit.rows import AuditLogRow, audit_log_row, root_numbered, roots_between, roots_made, voters_of
+from dwd.meta.core.query import Query
+from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
+
+LONG = (SelectRecords, ListRoots)
+"""These are answered off the event loop."""
+SELECTED_MAX = 4_096
+SELECTED_BYTES = 2 * MIB
+"""A selection ends with the record that reaches either limit."""
+RANGE_MAX = 1 << 24
+SPANS_READ_MAX = 256
+"""One selection looks among so many records, and opens so many of their spans."""
+ROOTS_MAX = 1_000
+
+_TARGET = TEXT_FIELDS.index("target")
+_BY_ORDER = {
+    False: "SELECT * FROM chunks WHERE first BETWEEN ? AND ? ORDER BY first",
+    True: "SELECT * FROM chunks WHERE first BETWEEN ? AND ? ORDER BY first DESC",
+}
+_SPANS = """
+SELECT first, last FROM spans WHERE first BETWEEN ? AND ? AND latest_ms >= ? AND earliest_ms < ? {terms}
+ORDER BY first {order} LIMIT ?
+"""
+
+
+def answer(reader: Reader, query: Query[Any]) -> Any:
+    """Answers the query, or raises one of the errors that it documents."""
+    match query:
+        case GetTrailHead():
+            return _head(reader)
+        case SelectRecords():
+            return _Selector(reader, query).select()
+        case ListRoots():
+            return _roots(reader, query)
+        case _:
+            raise InvalidArgument("meta.wrong_group", f"{type(query).__name__} is no question to the audit trail")
+
+
+def _head(reader: Reader) -> TrailHead:
+    row = audit_log_row(reader)
+    newest = reader.row("SELECT * FROM chunks ORDER BY first DESC LIMIT 1")
+    if (row.first - 1 if newest is None else newest[0] + len(_checked(reader, row, newest)[0]) - 1) != row.last:
+        raise _broken(row.last)
+    (index,) = reader.row("SELECT log_index FROM position") or (0,)
+    signed = root_numbered(reader, row.signed)
+    return TrailHead(
+        index=index,
+        holders=voters_of(reader),
+        first=row.first,
+        last=row.last,
+        hash=row.hash,
+        stamp=Stamp(row.stamp),
+        roots=roots_made(reader),
+        signed=row.signed,
+        cut=row.cut,
+        rooted=0 if signed is None else signed.last,
+    )
+
+
+def _roots(reader: Reader, query: ListRoots) -> RootsAnswer:
+    first, last = query.first, min(query.last, query.first + ROOTS_MAX - 1)
+    if query.covering:
+        row = reader.row("SELECT number FROM roots WHERE last >= ? ORDER BY last LIMIT 1", (query.covering,))
+        if row is None or not query.first <= row[0] <= query.last:
+            return RootsAnswer(roots=())
+        first = last = row[0]
+    return RootsAnswer(roots=roots_between(reader, first, last))
+
+
+class _Selector:
+    def __init__(self, reader: Reader, query: SelectRecords) -> None:
+        self._reader, self._query, self._trail = reader, query, audit_log_row(reader)
+        self._step = -1 if query.newest_first else 1
+        self._low, self._high = query.first, query.last
+        if query.newest_first:
+            self._low = max(query.first, query.last - RANGE_MAX + 1)
+        else:
+            self._high = min(query.last, query.first + RANGE_MAX - 1)
+        self._wanted = [(at, text) for at, text in enumerate(query.texts[: len(TEXT_FIELDS)]) if text]
+        self._needle = max((query.target_prefix, *query.texts), key=len).encode()
+        self._filters = bool(self._needle or query.since_ms or query.until_ms)
+        self._until_ms = query.until_ms or INTEGER_MAX
+        self._packed: list[bytes] = []
+        self._bytes = 0
+
+    def select(self) -> Selection:
+        query, first = self._query, self._trail.first
+        if query.first < first:
+            raise NotFound("audit.trimmed", f"the trail begins at record {first}", first=first)
+        after = self._walk() + self._step
+        records = b"".join(self._packed)
+        return Selection(
+            records=b"" if query.digest_only else records,
+            digest=sha256(records).digest(),
+            cursor=after if query.first <= after <= query.last else 0,
+        )
+
+    def _walk(self) -> int:
+        """Returns the last record that was dealt with."""
+        if not self._filters:
+            return self._take(self._low, self._high) or self._end(self._low, self._high)
+        opened = 0
+        for first, last in self._spans():
+            low, high = max(first, self._low), min(last, self._high)
+            if full_at := self._take(low, high):
+                return full_at
+            opened += last < self._query.last  # the newest span may have grown on another replica
+            if opened == SPANS_READ_MAX:
+                return self._end(low, high)
+        return self._end(self._low, self._high)
+
+    def _end(self, low: int, high: int) -> int:
+        return low if self._query.newest_first else high
+
+    def _spans(self) -> list[Row]:
+        """Returns the spans that may hold a match."""
+        start = self._reader.row("SELECT max(first) FROM spans WHERE first <= ?", (self._low,))
+        if start is None or start[0] is None:
+            raise _broken(self._low)
+        terms = [term_of(text.encode()) for at, text in self._wanted if at in INDEXED]
+        order = "DESC" if self._query.newest_first else "ASC"
+        statement = _SPANS.format(terms="AND instr(terms, ?) " * len(terms), order=order)
+        bounds = (start[0], self._high, self._query.since_ms, self._until_ms)
+        return list(self._reader.rows(statement, (*bounds, *terms, SPANS_READ_MAX + 1)))
+
+    def _take(self, low: int, high: int) -> int:
+        """Takes the matches among these records. Returns the one that filled the selection, or 0."""
+        start = self._reader.row("SELECT max(first) FROM chunks WHERE first <= ?", (low,))
+        if start is None or start[0] is None:
+            raise _broken(low)
+        for chunk in self._reader.rows(_BY_ORDER[self._query.newest_first], (start[0], high)):
+            if self._needle in chunk[4] and (full_at := self._take_from(chunk, low, high)):
+                return full_at
+        return 0
+
+    def _take_from(self, chunk: Row, low: int, high: int) -> int:
+        first, stamp, node = chunk[:3]
+        acts, hashes = _checked(self._reader, self._trail, chunk)
+        limit = min(self._query.limit, SELECTED_MAX)
+        for at in range(max(low - first, 0), min(high - first + 1, len(acts)))[:: self._step]:
+            act = acts[at]
+            if self._filters and not self._matches(act):
+                continue
+            self._packed.append(PACKED_HEAD.pack(first + at, stamp, node, hashes[at], hashes[at + 1], len(act)) + act)
+            self._bytes += len(act)
+            if len(self._packed) >= limit or self._bytes >= SELECTED_BYTES:
+                return int(first + at)
+        return 0
+
+    def _matches(self, act: bytes) -> bool:
+        if self._needle not in act:
+            return False
+        at_ms, texts = split_event(act)
+        return (
+            self._query.since_ms <= at_ms < self._until_ms
+            and all(texts[at] == text for at, text in self._wanted)
+            and texts[_TARGET].startswith(self._query.target_prefix)
+        )
+
+
+def _checked(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes], list[bytes]]:
+    """Returns a chunk's events, and the hashes of the preceding record and of its own records. Raises Corrupt."""
+    first, stamp, node, digest, joined = chunk
+    if min(first, stamp, node) < 0:
+        raise _broken(first)
+    acts, hashes = split_events(joined), [digest]
+    for sequence, act in enumerate(acts, first):
+        digest = record_hash(sequence, stamp, node, digest, act)
+        hashes.append(digest)
+    after = first + len(acts)
+    named = (trail.hash,) if after > trail.last else reader.row("SELECT previous FROM chunks WHERE first = ?", (after,))
+    if named != (digest,) or len(hashes[0]) != len(digest):
+        raise _broken(first)
+    return acts, hashes
+
+
+def _broken(sequence: int) -> Corrupt:
+    return Corrupt("audit.chain_broken", f"the rows around record {sequence} do not fit the chain", sequence=sequence)

@@ -1,0 +1,113 @@
+"""The group version that each command needs. A binary stops applying the log at a command that it does not know.
+
+A group reaches a version only when every node's binary knows that version and its commands. So proposers send
+nothing that a member might not know, and the group refuses commands whose tables it does not have yet.
+"""
+
+from __future__ import annotations
+
+import typing
+from collections.abc import Mapping
+
+from dwd.base.errors import Conflict
+from dwd.base.notifications import OUTBOX_VERSION
+from dwd.base.releases import SERIES
+from dwd.meta.core import idempotency as answers
+from dwd.meta.core.audit import commands as trail
+from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
+from dwd.meta.core.control.api_token_commands import ApiTokenCommand
+from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, AuthorityCommand
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.events import table as events
+from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.operator_commands import OperatorCommand
+from dwd.meta.core.control.quota_commands import SetQuota
+from dwd.meta.core.control.records import table as records
+from dwd.meta.core.control.records.commands import SetRecord, SetRecords
+from dwd.meta.core.control.remote_commands import RemoteCommand
+from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, FederationCommand, MergeBuckets
+from dwd.meta.core.control.resharding_commands import MapCommand
+from dwd.meta.core.control.settings import table as settings
+from dwd.meta.core.control.settings.commands import ChangeSettings
+from dwd.meta.core.control.slo_counters import table as tallies
+from dwd.meta.core.control.slo_counters.commands import AddTallies
+from dwd.meta.core.migrations import commands as migrations
+from dwd.meta.core.shard import classes, cursors, extents, versions
+from dwd.meta.core.shard.aging_commands import AgingCommand
+from dwd.meta.core.shard.archive_commands import RestoreVersion
+from dwd.meta.core.shard.batch_commands import DELETE_VERSIONS_VERSION, DeleteVersions
+from dwd.meta.core.shard.bundles import schema as bundles
+from dwd.meta.core.shard.bundles.commands import MoveMembers
+from dwd.meta.core.shard.changelog import schema as history
+from dwd.meta.core.shard.changelog.commands import HistoryCommand
+from dwd.meta.core.shard.class_commands import ClassCommand
+from dwd.meta.core.shard.commands import DELETE_SEEN_VERSION, DeleteSeen
+from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.outbox.commands import OutboxCommand
+from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
+from dwd.meta.core.shard.replication import schema as shared
+from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
+from dwd.meta.core.shard.resharding import schema as resharding
+from dwd.meta.core.shard.resharding.commands import ReshardingCommand
+from dwd.meta.core.shard.restore import trackers
+from dwd.meta.core.shard.restore.commands import PlacingCommand
+from dwd.meta.core.shard.strong.commands import StrongCommand
+from dwd.meta.core.shard.version_commands import VersionCommand
+from dwd.meta.core.versions import OLDEST
+
+TOO_EARLY = "meta.version_needed"
+SINCE: Mapping[type[object], int] = {
+    **dict.fromkeys(typing.get_args(AuthorityCommand), AUTHORITIES_VERSION),
+    **dict.fromkeys(typing.get_args(OperatorCommand), operators.VERSION),
+    SetBucketDocument: documents.VERSION,
+    **dict.fromkeys(typing.get_args(RemoteCommand), remotes.VERSION),
+    **dict.fromkeys(typing.get_args(VersionCommand), versions.VERSION),
+    **dict.fromkeys(typing.get_args(ApiTokenCommand), api_tokens.VERSION),
+    UpdateBlocks: UPDATE_BLOCKS_VERSION,
+    SetQuota: quotas.VERSION,
+    **dict.fromkeys(typing.get_args(AgingCommand), cursors.VERSION),
+    **dict.fromkeys(typing.get_args(ClassCommand), classes.VERSION),
+    **dict.fromkeys(typing.get_args(SharedCommand | StrongCommand | FederationCommand), shared.VERSION),
+    **dict.fromkeys(typing.get_args(HistoryCommand), history.VERSION),
+    **dict.fromkeys(typing.get_args(PlacingCommand), trackers.VERSION),
+    SetRecord: records.VERSION,
+    SetRecords: records.TOGETHER_VERSION,
+    AddTallies: tallies.VERSION,
+    RecordEvent: events.VERSION,
+    ChangeSettings: settings.VERSION,
+    **dict.fromkeys(typing.get_args(ReshardingCommand | MapCommand), resharding.VERSION),
+    MoveMembers: bundles.VERSION,
+    DeleteVersions: DELETE_VERSIONS_VERSION,
+    SharePart: extents.VERSION,
+    DeleteSeen: DELETE_SEEN_VERSION,
+    RestoreVersion: classes.DEPOTS_VERSION,
+    **dict.fromkeys(typing.get_args(trail.TrailCommand), trail.VERSION),
+    **dict.fromkeys(typing.get_args(migrations.MigrationCommand), migrations.VERSION),
+    **dict.fromkeys(typing.get_args(OutboxCommand), OUTBOX_VERSION),
+    DropCopies: DROP_COPIES_VERSION,
+    MergeBuckets: MERGE_BUCKETS_VERSION,
+}
+"""Maps each later command to the first version that knows it. A released entry never changes."""
+
+
+def needed_version(command: object, *, once: bool = False) -> int:
+    """Returns the lowest group version that applies the command and, with `once`, stores its outcome."""
+    return max(SINCE.get(type(command), OLDEST), answers.VERSION if once else OLDEST)
+
+
+def require_version(command: object, active: int, *, once: bool = False) -> None:
+    """Raises Conflict if a group at version `active` may have members that do not know the command or, with `once`,
+    idempotency keys.
+    """
+    needed = needed_version(command, once=once)
+    if active < needed:
+        raise too_early("an idempotency key" if once else type(command).__name__, needed)
+
+
+def too_early(what: str, needed: int) -> Conflict:
+    """Returns the error for a feature that needs a later version. The first series of versions needs no finalizing."""
+    series = next((one.name for one in SERIES if one.version >= needed), "")
+    hint = f"upgrade every node to {f'dwd {series}' if series else 'a later dwd'}, then run `dwctl upgrade finalize`"
+    if series == SERIES[0].name:
+        hint = "it becomes active by itself once every node runs a daemon that knows it; try again then"
+    return Conflict(TOO_EARLY, f"{what} needs version {needed} of its group, which is not active yet", hint=hint)

@@ -1,0 +1,55 @@
+"""Dispatches each federation command and query to its handler."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.errors import Conflict
+from dwd.meta.core.control.protections import regions as protections
+from dwd.meta.core.control.replication import accounts, bucket_merge, commands, federation_config, local_changes, merge
+from dwd.meta.core.control.state import Control, Part, check_blob
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import At, Reader
+
+
+def apply(control: Control, command: commands.FederationCommand, at: At) -> Receipt:
+    """Applies the command, or raises DwError before the first write."""
+    match command:
+        case commands.LearnCharter():
+            if federation_config.learn(control, command) and not command.witness:
+                local_changes.begin(control, command.own, at)
+                protections.begin(control, at)
+        case commands.VoteOnCharter():
+            federation_config.vote(control, command)
+        case commands.KeepOutlook():
+            check_blob(command.outlook)
+            control.tx.run("INSERT OR REPLACE INTO outlook VALUES (1, ?)", (command.outlook,))
+            control.touched.add(Part.OUTLOOK)
+        case _ if not accounts.are_shared(control.tx):
+            raise Conflict("federation.no_accounts", "this cluster shares no users, keys or buckets")
+        case commands.MergeAccount():
+            merge.merge_account(control, command, at)
+        case commands.MergeBuckets():
+            bucket_merge.merge_buckets(control, command, at)
+        case commands.ReviveBucket():
+            if accounts.identity_of(control.tx, command.name) == command.identity > 0:
+                bucket = accounts.find(control.tx, commands.AccountKind.BUCKET, command.name, command.identity)
+                accounts.edit(control, bucket, {accounts.LIVE: "yes"}, at)
+        case _:
+            assert_never(command)
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def answer(reader: Reader, query: commands.FederationQuery) -> object:
+    """Answers in every version of control."""
+    match query:
+        case commands.GetCharter():
+            return federation_config.charter_row(reader)
+        case commands.GetOutlook():
+            return commands.OutlookRow(outlook=federation_config.outlook(reader))
+        case commands.ListAccounts():
+            return accounts.page(reader, query)
+        case commands.SumAccounts():
+            return accounts.summary(reader)
+        case _:
+            assert_never(query)

@@ -1,0 +1,160 @@
+"""The control group's federation commands and queries. Each command is safe to send twice."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+from dwd.base.crdt.notes import Notes
+from dwd.base.ids import RegionId, Stamp
+from dwd.meta.core.query import Query
+
+MERGE_BUCKETS_VERSION = 19
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LearnCharter:
+    """Stores a decided federation config, unless a later one is stored. The first one creates accounts for the users,
+    keys and buckets, except in a witness region. Refused: Conflict federation.other.
+    """
+
+    federation: str
+    own: RegionId
+    witness: bool
+    revision: int
+    charter: bytes
+    replaces: int = 0
+    """Unless 0, the command acts only while this revision is here, and may then name another federation."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VoteOnCharter:
+    """Promises a ballot for what follows `revision`, or with a `proposal` accepts that. It does nothing where a higher
+    ballot was promised, or the charter is of another revision.
+    """
+
+    revision: int
+    ballot: int
+    proposal: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CharterRow:
+    """This region's federation config and its votes on the next one. All fields are empty outside a federation."""
+
+    own: int = 0
+    revision: int = 0
+    charter: bytes = b""
+    promised: int = 0
+    accepted: int = 0
+    proposal: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetCharter(Query[CharterRow]):
+    """Asks for the federation config."""
+
+
+class AccountKind(IntEnum):
+    """What an account is of."""
+
+    USER = 0
+    KEY = 1
+    BUCKET = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Account:
+    """All that regions share of a user, an access key or a bucket. Buckets of one name differ in `identity`."""
+
+    kind: AccountKind
+    name: str
+    identity: int = 0
+    notes: Notes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MergeAccount:
+    """Merges an account, and makes the rows say the same as far as they can. Refused: InvalidArgument; Busy
+    meta.keyring_stale; Conflict federation.no_accounts.
+    """
+
+    account: Account
+    box: bytes = field(default=b"", repr=False)
+    """Sealed with this cluster's keyring: the secret of an access key, or a fresh key for a bucket that is new here."""
+    profile: str = ""
+    """For a bucket that is new here."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReviveBucket:
+    """Takes the deletion of a bucket back in all regions, because it holds objects here."""
+
+    name: str
+    identity: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MergeBuckets:
+    """Makes the bucket `identity` a part of the bucket `into` of the same name, whose owner and settings stay.
+    Refused: Conflict geo.no_clash.
+    """
+
+    name: str
+    identity: int
+    into: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AccountsAnswer:
+    """Each account has a box at the same place: the sealed secret of an access key, else nothing."""
+
+    accounts: tuple[Account, ...]
+    boxes: tuple[bytes, ...] = field(repr=False)
+    until: Stamp
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListAccounts(Query[AccountsAnswer]):
+    """Asks for accounts that changed after a position: either the revocations, or the others."""
+
+    after: Stamp
+    revoked: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AccountsSummary:
+    """`digest` is equal in regions whose accounts are. `unsettled` are some buckets whose rows do not say what their
+    accounts do.
+    """
+
+    digest: bytes
+    head: Stamp
+    unsettled: tuple[Account, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SumAccounts(Query[AccountsSummary]):
+    """Asks for a summary of the accounts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeepOutlook:
+    """Keeps what this region knows of the health of all regions. Only `dwd.regions.failover` reads the bytes."""
+
+    outlook: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutlookRow:
+    outlook: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetOutlook(Query[OutlookRow]):
+    """Asks for what KeepOutlook kept last."""
+
+
+FederationCommand = LearnCharter | VoteOnCharter | MergeAccount | ReviveBucket | MergeBuckets | KeepOutlook
+FederationQuery = GetCharter | ListAccounts | SumAccounts | GetOutlook

@@ -1,0 +1,134 @@
+"""Records local changes to users, keys and buckets in their accounts, in the same transaction."""
+
+from __future__ import annotations
+
+from dwd.base.formats.classification import CLASSIFICATION
+from dwd.base.ids import RegionId
+from dwd.base.replication import SEEDED
+from dwd.meta.core.control import commands, documents
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.protections import regions as protections
+from dwd.meta.core.control.protections.stored import readable
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DISABLED, DOCUMENT, LIVE, OWNER, USER
+from dwd.meta.core.control.replication.commands import AccountKind
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.state import Control, Part
+from dwd.meta.core.tx import At
+
+NOTIFICATION = "notification"
+REGIONAL_DOCUMENTS = frozenset({NOTIFICATION, SEEDED})
+"""Documents that stay in their region. Webhooks are remotes of one region, and hear of all regions' writes there."""
+Changes = dict[str, str | None]
+
+
+def begin(control: Control, own: RegionId, at: At) -> None:
+    """Creates accounts for the existing users, keys and buckets when the cluster becomes a region."""
+    control.tx.run("INSERT INTO account_sums VALUES (1, ?, 0, x'')", (own,))
+    for statement, created in (
+        ("SELECT name FROM users ORDER BY 1", _user_created),
+        ("SELECT access_key FROM access_keys ORDER BY 1", _key_created),
+        ("SELECT name FROM buckets ORDER BY 1", _bucket_created),
+    ):
+        for (name,) in list(control.tx.rows(statement)):
+            created(control, name, at)
+
+
+def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
+    """Returns a command's side effects. Deleting a user deletes all keys under that name, even a namesake's."""
+    if not isinstance(command, commands.DeleteUser) or not accounts.are_shared(control.tx):
+        return []
+    keys = control.tx.rows("SELECT access_key FROM access_keys WHERE user = ? ORDER BY 1", (command.name,))
+    return [commands.DeleteAccessKey(access_key=key) for (key,) in keys]
+
+
+def track(control: Control, command: commands.ControlCommand, at: At) -> None:  # noqa: C901 - a table
+    """Notes what a command has just done."""
+    if not accounts.are_shared(control.tx):
+        return
+    match command:
+        case commands.CreateUser():
+            _user_created(control, command.name, at)
+        case commands.SetUserState():
+            _edit(control, AccountKind.USER, command.name, _standing(command.standing), at)
+        case commands.DeleteUser():
+            _edit(control, AccountKind.USER, command.name, {BORN: None, DISABLED: None}, at)
+        case commands.CreateAccessKey():
+            _key_created(control, command.access_key, at)
+        case commands.SetAccessKeyState():
+            _edit(control, AccountKind.KEY, command.access_key, _standing(command.standing), at)
+        case commands.DeleteAccessKey():
+            _edit(control, AccountKind.KEY, command.access_key, {USER: None, DISABLED: None}, at)
+        case commands.CreateBucket():
+            _bucket_created(control, command.name, at)
+        case commands.SetBucketAtRest():
+            _edit(control, AccountKind.BUCKET, command.name, {AT_REST: _at_rest(control, command.name)}, at)
+        case SetBucketDocument() if _is_noted_whole(control, command):
+            _edit(control, AccountKind.BUCKET, command.bucket, _document(command.kind, command.document), at)
+        case commands.FinishDeleteBucket():
+            _bucket_deleted(control, command.name, at)
+        case _:
+            return
+
+
+def _is_noted_whole(control: Control, command: SetBucketDocument) -> bool:
+    if command.kind == CLASSIFICATION and protections.are_shared(control.tx):
+        return readable(command.document) is None
+    return command.kind not in REGIONAL_DOCUMENTS
+
+
+def _user_created(control: Control, name: str, at: At) -> None:
+    ((admin, standing),) = control.tx.rows("SELECT admin, standing FROM users WHERE name = ?", (name,))
+    _edit(
+        control,
+        AccountKind.USER,
+        name,
+        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_standing(standing)},
+        at,
+    )
+
+
+def _key_created(control: Control, name: str, at: At) -> None:
+    ((user, standing),) = control.tx.rows("SELECT user, standing FROM access_keys WHERE access_key = ?", (name,))
+    if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
+        _user_created(control, user, at)  # a deleted one, whose row stayed for the sake of its buckets
+    birth = min(note.dot for note in accounts.find(control.tx, AccountKind.USER, user).notes.kept if note.name == BORN)
+    _edit(control, AccountKind.KEY, name, {USER: f"{birth} {user}", **_standing(standing)}, at)
+
+
+def _bucket_created(control: Control, name: str, at: At) -> None:
+    ((owner,),) = control.tx.rows("SELECT owner FROM buckets WHERE name = ?", (name,))
+    changes: Changes = {LIVE: "yes", OWNER: owner, AT_REST: _at_rest(control, name)}
+    for one in documents.documents(control.tx, name).documents:
+        if one.kind not in REGIONAL_DOCUMENTS:
+            changes |= _document(one.kind, one.document)
+    control.tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (name, accounts.upcoming_dot(control.tx, at)))
+    control.touched.add(Part.BUCKETS)
+    _edit(control, AccountKind.BUCKET, name, changes, at)
+
+
+def _bucket_deleted(control: Control, name: str, at: At) -> None:
+    account = accounts.find(control.tx, AccountKind.BUCKET, name, accounts.identity_of(control.tx, name))
+    control.tx.run("DELETE FROM bucket_identities WHERE name = ?", (name,))
+    if account.notes.values(LIVE):
+        accounts.edit(control, account, {LIVE: None}, at)
+    else:
+        accounts.mark_unsettled(control, account)
+
+
+def _edit(control: Control, kind: AccountKind, name: str, changes: Changes, at: At) -> None:
+    identity = accounts.identity_of(control.tx, name) if kind is AccountKind.BUCKET else 0
+    accounts.edit(control, accounts.find(control.tx, kind, name, identity), changes, at)
+
+
+def _standing(standing: int) -> Changes:
+    return {DISABLED: None if standing == Standing.ENABLED else "yes"}
+
+
+def _document(kind: str, document: bytes) -> Changes:
+    return {DOCUMENT + kind: document.decode(accounts.DOCUMENT_ENCODING) or None}
+
+
+def _at_rest(control: Control, bucket: str) -> str:
+    (row,) = control.tx.rows("SELECT compression, encryption, named_key FROM buckets WHERE name = ?", (bucket,))
+    return " ".join(map(str, row))

@@ -1,0 +1,154 @@
+"""Applies MergeAccount: merges the notes of two regions, and updates the rows to match.
+
+Accounts may arrive in any order. A key is disabled until its user arrives. A bucket owner who has not arrived, or was
+deleted elsewhere, is a disabled user. Deleting a bucket involves its shards, so `dwd.regions.accounts` does that.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from dwd.base.crdt.clock import covers
+from dwd.base.crdt.notes import merge_notes
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.classification import CLASSIFICATION
+from dwd.base.ids import Stamp
+from dwd.base.policy import Criticality, Tier
+from dwd.meta.core.control import api_tokens, documents, quotas
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.keyring_version import require_present
+from dwd.meta.core.control.protections import regions as protections
+from dwd.meta.core.control.quota_commands import Holder
+from dwd.meta.core.control.replication import accounts
+from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DISABLED, DOCUMENT, LIVE, OWNER, USER
+from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount
+from dwd.meta.core.control.replication.local_changes import REGIONAL_DOCUMENTS
+from dwd.meta.core.control.rows import BucketState, Standing
+from dwd.meta.core.control.state import Control, Part, check_name
+from dwd.meta.core.tx import At
+
+_FORMS = {
+    accounts.QUOTA: re.compile(r"[0-9]{1,19} [0-9]{1,19}"),
+    USER: re.compile(r"[0-9]{1,18} .+"),
+    AT_REST: re.compile(r"1?[0-9] [012] .*"),
+    DOCUMENT + VERSIONING: re.compile("enabled|suspended"),
+}
+_ANY_DOCUMENT = re.compile(r"[\x00-\xff]+")
+
+
+def merge_account(control: Control, command: MergeAccount, at: At) -> None:
+    """Applies MergeAccount, or raises one of its errors before the first write."""
+    theirs = command.account
+    old = accounts.find(control.tx, theirs.kind, theirs.name, theirs.identity)
+    new = replace(old, notes=merge_notes(old.notes, theirs.notes))
+    _check(new)
+    require_present(control, command.box)
+
+    if new != old:
+        accounts.put(control, old, new, at)
+    match new.kind:
+        case AccountKind.USER if new.name.startswith(accounts.PROTECTIONS) and protections.are_shared(control.tx):
+            protections.show_account(control, old, new, at)
+        case AccountKind.USER:
+            _show_user(control, old, new, at)
+        case AccountKind.KEY:
+            _show_key(control, new, command.box, at)
+        case AccountKind.BUCKET:
+            _make_bucket(control, new, command, at)
+            if accounts.identity_of(control.tx, new.name) == new.identity:
+                show_bucket(control, new, at)
+
+
+def _check(account: Account) -> None:
+    check_name(account.name, "the name of an account")
+    is_bucket = account.kind is AccountKind.BUCKET
+    whole = not is_bucket or bool(account.notes.values(OWNER) and account.notes.values(AT_REST))
+    for note in account.notes.kept:
+        form = _FORMS.get(note.name, _ANY_DOCUMENT if note.name.startswith(DOCUMENT) else None)
+        whole = whole and (form is None or form.fullmatch(note.value) is not None)
+    if not whole or is_bucket != (account.identity > 0):
+        raise InvalidArgument("geo.malformed", f"the account of {account.name} cannot be read")
+
+
+def _show_user(control: Control, old: Account, user: Account, at: At) -> None:
+    tx, births = control.tx, user.notes.values(BORN)
+    if any(note.name == BORN and note not in user.notes.kept for note in old.notes.kept):
+        api_tokens.delete_tokens_of(control, user.name)  # also where the name has a new bearer by now
+        quotas.forget(control, Holder.USER, user.name)
+    if births or tx.row("SELECT 1 FROM buckets WHERE owner = ?", (user.name,)):
+        standing = Standing.ENABLED if births and not user.notes.values(DISABLED) else Standing.DISABLED
+        tx.run(
+            "INSERT INTO users VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE SET admin = ?2, standing = ?3",
+            (user.name, int(set(births) == {ADMIN}), standing, at.stamp),
+        )
+    else:
+        tx.run("DELETE FROM users WHERE name = ?", (user.name,))
+    for (key,) in list(tx.rows("SELECT access_key FROM access_keys WHERE user = ?", (user.name,))):
+        _show_key(control, accounts.find(tx, AccountKind.KEY, key), b"", at)
+    control.touched |= {Part.USERS, Part.QUOTAS}
+
+
+def _show_key(control: Control, key: Account, box: bytes, at: At) -> None:
+    """A key belongs to one incarnation of its user. A later user with the same name does not get it."""
+    tx = control.tx
+    control.touched.add(Part.USERS)
+    birth, _, name = (key.notes.values(USER) or ("0 ",))[-1].partition(" ")
+    user = accounts.find(tx, AccountKind.USER, name).notes
+    lives = any((note.name, note.dot) == (BORN, int(birth)) for note in user.kept)
+    if not name or (not lives and covers(user.seen, Stamp(int(birth)))):
+        tx.run("DELETE FROM access_keys WHERE access_key = ?", (key.name,))
+        return
+    standing = Standing.ENABLED if lives and not key.notes.values(DISABLED) else Standing.DISABLED
+    tx.run("UPDATE access_keys SET standing = ? WHERE access_key = ?", (standing, key.name))
+    if not tx.changed() and box:
+        tx.run("INSERT INTO access_keys VALUES (?, ?, ?, ?, ?)", (key.name, name, box, standing, at.stamp))
+
+
+def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: At) -> None:
+    """Makes the bucket if it lives and its name is free. One that has the name is never taken for it."""
+    tx, owner = control.tx, bucket.notes.values(OWNER)[-1]
+    if not (bucket.notes.values(LIVE) and command.box) or accounts.identity_of(tx, bucket.name):
+        return
+    tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
+    made = (bucket.name, owner, command.profile, BucketState.ACTIVE, at.index, at.stamp, command.box)
+    tx.run(
+        "INSERT INTO buckets VALUES (?, ?, ?, ?, ?, ?, 0, 0, '', ?, ?, ?, 0)", (*made, Tier.CLUSTER, Criticality.NORMAL)
+    )
+    tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (bucket.name, bucket.identity))
+    accounts.mark_unsettled(control, bucket)
+    control.touched |= {Part.USERS, Part.BUCKETS}
+
+
+def show_bucket(control: Control, bucket: Account, at: At) -> None:
+    """Of concurrent documents the latest holds. Object lock wins over a concurrent suspension of versions.
+
+    From version 19 on, classifications are merged entry by entry.
+    """
+    tx, name, before = control.tx, bucket.name, control.tx.changes()
+    wanted = {
+        note.name.removeprefix(DOCUMENT): note.value.encode(accounts.DOCUMENT_ENCODING)
+        for note in bucket.notes.kept
+        if note.name.startswith(DOCUMENT)
+    }
+    held = {one.kind: one.document for one in documents.documents(tx, name).documents}
+    by_entries = protections.are_shared(tx)
+    if OBJECT_LOCK in wanted or (by_entries and OBJECT_LOCK in held):
+        wanted[VERSIONING] = ENABLED
+    for one in (wanted, held) if by_entries else ():
+        one.pop(CLASSIFICATION, None)
+    for kind in sorted(held.keys() - wanted.keys() - REGIONAL_DOCUMENTS - {VERSIONING, OBJECT_LOCK}):
+        tx.run("DELETE FROM bucket_documents WHERE bucket = ? AND kind = ?", (name, kind))
+    for kind, document in sorted(wanted.items() - held.items()):
+        tx.run("INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (name, kind, document, at.stamp))
+    compression, encryption, named_key = bucket.notes.values(AT_REST)[-1].split(" ", 2)
+    tx.run(
+        "UPDATE buckets SET compression = ?2, encryption = ?3, named_key = ?4"
+        " WHERE name = ?1 AND (compression, encryption, named_key) != (?2, ?3, ?4)",
+        (name, int(compression), int(encryption), named_key),
+    )
+    if tx.changes() != before:
+        tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
+        control.touched.add(Part.BUCKETS)
+    if by_entries:
+        protections.show(control, name, at)

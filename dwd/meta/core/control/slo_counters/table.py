@@ -1,0 +1,173 @@
+"""Stores the SLO counters, from version 16 of the control group on.
+
+    tallies        series, width, start, excluded | total, bad, seen, hit, first, first_bad, last_bad
+    tally_causes   series, start, dimension, name | bad
+    tally_streams  stream | sequence, written
+
+Invariants:
+* a batch is added once, and batches of different streams give the same sums in any order;
+* quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import stamp_ms
+from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, AddTallies, TallyCell
+from dwd.meta.core.control.state import check_name
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.tx import At, Tx, has_table
+
+VERSION = 16
+MINUTES_KEPT_SECONDS = 7 * 3_600
+QUARTERS_MAX = 65 * 96
+CAUSES_MAX = 2_000
+"""These three hold for each series. The smallest causes go first."""
+SERIES_MAX = 64
+STREAMS_MAX = 10_000
+COUNT_MAX = 1 << 40
+"""No sum of such counts overflows."""
+_TABLES = (
+    """
+    CREATE TABLE tallies (
+        series TEXT NOT NULL,
+        width INTEGER NOT NULL,            -- seconds: a minute or a quarter of an hour
+        start INTEGER NOT NULL,            -- Unix seconds
+        excluded INTEGER NOT NULL,
+        total INTEGER NOT NULL,
+        bad INTEGER NOT NULL,
+        seen BLOB NOT NULL,                -- a bit for each second, lowest first; empty unless time is counted
+        hit BLOB NOT NULL,
+        first INTEGER NOT NULL,            -- the first minute in which anything was counted
+        first_bad INTEGER NOT NULL,        -- 0 while nothing is bad
+        last_bad INTEGER NOT NULL,
+        PRIMARY KEY (series, width, start, excluded)
+    ) STRICT, WITHOUT ROWID
+    """,
+    """
+    CREATE TABLE tally_causes (
+        series TEXT NOT NULL,
+        start INTEGER NOT NULL,            -- of a quarter
+        dimension INTEGER NOT NULL,
+        name TEXT NOT NULL,
+        bad INTEGER NOT NULL,
+        PRIMARY KEY (series, start, dimension, name)
+    ) STRICT, WITHOUT ROWID
+    """,
+    """
+    CREATE TABLE tally_streams (
+        stream TEXT PRIMARY KEY,
+        sequence INTEGER NOT NULL,         -- of its last batch
+        written INTEGER NOT NULL           -- log index of that batch
+    ) STRICT, WITHOUT ROWID
+    """,
+)
+
+
+def upgrade(tx: Tx) -> None:
+    """Makes the tables of control; shards have none."""
+    if has_table(tx, "jobs"):
+        for table in _TABLES:
+            tx.run(table)
+
+
+def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
+    """Applies AddTallies, or raises DwError before the first write."""
+    _check(command)
+    known = tx.row("SELECT sequence FROM tally_streams WHERE stream = ?", (command.stream,))
+    if known is not None and known[0] >= command.sequence:
+        return Receipt(index=at.index, stamp=at.stamp, existed=True)
+    tx.run("INSERT OR REPLACE INTO tally_streams VALUES (?, ?, ?)", (command.stream, command.sequence, at.index))
+    if known is None:
+        oldest = "SELECT stream FROM tally_streams ORDER BY written DESC LIMIT -1 OFFSET ?"
+        tx.run(f"DELETE FROM tally_streams WHERE stream IN ({oldest})", (STREAMS_MAX,))
+    now = stamp_ms(at.stamp) // 1000 // MINUTE * MINUTE
+    for cell in command.cells:
+        # Counts of a clock that is ahead would lie in no window until their time has come.
+        _add(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def _check(command: AddTallies) -> None:
+    check_name(command.stream, "the name of a stream")
+    sound = 0 < command.sequence < COUNT_MAX
+    for cell in command.cells:
+        for name in (cell.series, *(cause.name for cause in cell.causes)):
+            check_name(name, "the name of a series or a cause")
+        sound &= 0 < cell.start < COUNT_MAX and cell.start % MINUTE == 0 and 0 <= cell.bad <= cell.total < COUNT_MAX
+        sound &= 0 <= cell.seen < 1 << MINUTE and cell.hit & ~cell.seen == 0
+    if not sound:
+        raise InvalidArgument("meta.tallies", "a batch of tallies holds counts that cannot be")
+
+
+def _add(tx: Tx, cell: TallyCell) -> None:
+    if tx.row("SELECT 1 FROM tallies WHERE series = ?", (cell.series,)) is None:
+        _make_room(tx)
+    _ = _merge(tx, cell, MINUTE)
+    too_old = (cell.series, MINUTE, cell.start - MINUTES_KEPT_SECONDS)
+    tx.run("DELETE FROM tallies WHERE series = ? AND width = ? AND start < ?", too_old)
+    newly_bad = _merge(tx, cell, QUARTER)
+    if newly_bad and not cell.excluded:
+        _blame(tx, cell, newly_bad)
+
+
+def _merge(tx: Tx, cell: TallyCell, width: int) -> int:
+    """Adds the cell to the row of this width. Returns how much more is bad now."""
+    start = cell.start // width * width
+    key = (cell.series, width, start, int(cell.excluded))
+    old = tx.row(
+        "SELECT total, bad, seen, hit, first, first_bad, last_bad FROM tallies "
+        "WHERE series = ? AND width = ? AND start = ? AND excluded = ?",
+        key,
+    )
+    total, bad, seen, hit, first, first_bad, last_bad = old or (0, 0, b"", b"", cell.start, 0, 0)
+    seen, newly_seen = _joined(seen, cell.seen << (cell.start - start))
+    hit, newly_hit = _joined(hit, cell.hit << (cell.start - start))
+    newly_bad = cell.bad + newly_hit
+    if newly_bad:
+        first_bad, last_bad = min(first_bad or cell.start, cell.start), max(last_bad, cell.start)
+    counts = (total + cell.total + newly_seen, bad + newly_bad, seen, hit, min(first, cell.start), first_bad, last_bad)
+    tx.run("INSERT OR REPLACE INTO tallies VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*key, *counts))
+    if old is None and width == QUARTER:
+        _forget_quarters(tx, cell.series)
+    return newly_bad
+
+
+def _joined(stored: bytes, more: int) -> tuple[bytes, int]:
+    """Returns the union of two sets of seconds, and how many of them are new."""
+    before = int.from_bytes(stored, "little")
+    after = before | more
+    return after.to_bytes((after.bit_length() + 7) // 8, "little"), after.bit_count() - before.bit_count()
+
+
+def _blame(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
+    """A cause gets no more than is newly bad, because another node may have told of the same seconds."""
+    start = cell.start // QUARTER * QUARTER
+    tx.run_many(
+        "INSERT INTO tally_causes VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET bad = bad + excluded.bad",
+        [(cell.series, start, one.dimension, one.name, min(one.bad, newly_bad)) for one in cell.causes if one.bad > 0],
+    )
+    count = (tx.row("SELECT count(*) FROM tally_causes WHERE series = ?", (cell.series,)) or (0,))[0]
+    if count > CAUSES_MAX:
+        tx.run(
+            "DELETE FROM tally_causes WHERE series = ?1 AND (start, dimension, name) IN (SELECT start, dimension, name "
+            "FROM tally_causes WHERE series = ?1 ORDER BY bad, start, dimension, name LIMIT ?2)",
+            (cell.series, count - CAUSES_MAX),
+        )
+
+
+def _forget_quarters(tx: Tx, series: str) -> None:
+    statement = "SELECT start FROM tallies WHERE series = ? AND width = ? ORDER BY start DESC LIMIT 1 OFFSET ?"
+    if (last := tx.row(statement, (series, QUARTER, QUARTERS_MAX))) is not None:
+        tx.run("DELETE FROM tallies WHERE series = ? AND width = ? AND start <= ?", (series, QUARTER, last[0]))
+        tx.run("DELETE FROM tally_causes WHERE series = ? AND start <= ?", (series, last[0]))
+
+
+def _make_room(tx: Tx) -> None:
+    """Drops the series that have been silent longest, so that one more fits."""
+    statement = "SELECT series FROM tallies GROUP BY series ORDER BY max(start) DESC, series LIMIT -1 OFFSET ?"
+    for gone in list(tx.rows(statement, (SERIES_MAX - 1,))):
+        tx.run("DELETE FROM tallies WHERE series = ?", gone)
+        tx.run("DELETE FROM tally_causes WHERE series = ?", gone)

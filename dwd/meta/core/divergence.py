@@ -1,0 +1,90 @@
+"""Finds diverged replicas by comparing the state hashes that they recorded at one checkpoint.
+
+A replica's hash is ignored if the replica is in quarantine, or if its scan found rows that differ from those written.
+The correct hash is the one that more than half of all data voters recorded, counting those that did not answer.
+Fewer prove nothing, because the silent voters may agree with the other side. So with two data voters neither is ever
+declared wrong, and an operator must resolve their disagreement.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from dwd.base.ids import NodeId, ReplicaId
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StateReport:
+    """A node's report about one replica at one checkpoint."""
+
+    digest: bytes = b""
+    """It is empty if no hash has been recorded for the checkpoint."""
+    rot: str = ""
+    quarantined: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberReport:
+    """A member that stores data, and its report. The report is None if its node did not answer."""
+
+    node: NodeId
+    replica: ReplicaId
+    votes: bool
+    said: StateReport | None
+
+    @property
+    def sound(self) -> bool:
+        return self.said is not None and bool(self.said.digest) and not self.said.rot and not self.said.quarantined
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DivergedReplica:
+    node: NodeId
+    replica: ReplicaId
+    reason: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StateComparison:
+    """`right` lists the voters with the correct state. If that is unknown, it is empty and `disputed` says why."""
+
+    right: tuple[NodeId, ...]
+    wrong: tuple[DivergedReplica, ...]
+    disputed: str
+    complete: bool
+    """Every member that can report has done so, and asking again would add nothing."""
+
+
+def compare_states(members: Sequence[MemberReport], index: int) -> StateComparison:
+    """Compares the reports. `members` must include every member that stores data."""
+    voters = [member for member in members if member.votes]
+    counts = Counter(member.said.digest for member in voters if member.said is not None and member.sound)
+    complete = all(m.said is not None and (m.said.digest or m.said.quarantined) for m in members)
+    best, count = counts.most_common(1)[0] if counts else (b"", 0)
+    if 2 * count > len(voters):
+        right = tuple(m.node for m in voters if m.sound and m.said is not None and m.said.digest == best)
+        wrong = tuple(
+            DivergedReplica(node=m.node, replica=m.replica, reason=reason)
+            for m in members
+            if m.said is not None and (reason := _fault(m.said, best, index))
+        )
+        return StateComparison(right=right, wrong=wrong, disputed="", complete=complete)
+    rotten = [m for m in members if m.said is not None and m.said.rot and not m.said.quarantined]
+    disputed = ""
+    if rotten or len(counts) > 1:
+        said = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "rows that are not as written"
+        disputed = f"{said} among {len(voters)} voters with data, and no majority to tell which is right"
+    return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
+
+
+def _fault(said: StateReport, right: bytes, index: int) -> str:
+    """Returns why a replica is wrong, or an empty string if it is correct or already handled."""
+    if said.quarantined:
+        return ""
+    if said.rot:
+        return said.rot
+    if said.digest and said.digest != right:
+        return f"the state at index {index} is not that of the majority"
+    return ""

@@ -1,0 +1,89 @@
+"""Summarizes a shard's operations in bounded memory: their number, the hottest keys, and a sample of keys.
+
+Invariants:
+* a listed key was used between `count - error` and `count` times, and any other key at most `floor` times;
+* `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged;
+* the sample has the keys with the lowest random numbers (lots), so two samples merge into an unbiased one.
+
+Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Keys are evicted in batches, which costs O(1) an operation
+without their linked buckets. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+HOT_KEYS = 100
+SAMPLE_KEYS = 256
+LOTS = 1 << 32
+
+
+@dataclass(slots=True, kw_only=True)
+class LoadSketch:
+    """A key is its bucket, a NUL and its name. `seconds` is processor time."""
+
+    operations: int = 0
+    bytes: int = 0
+    seconds: float = 0.0
+    hot: dict[str, list[int]] = field(default_factory=dict)
+    """The count and the error of each key."""
+    floor: int = 0
+    sample: list[tuple[int, str]] = field(default_factory=list)
+    bar: int = LOTS
+    """Only a lot below this enters the sample."""
+
+    def note(self, key: str, lot: int) -> None:
+        """Counts one operation on a key. Lots must be spread evenly below LOTS."""
+        self.operations += 1
+        counted = self.hot.get(key)
+        if counted is not None:
+            counted[0] += 1
+        else:
+            self.hot[key] = [self.floor + 1, self.floor]
+            if len(self.hot) > 2 * HOT_KEYS:
+                self._evict()
+        if lot < self.bar:
+            self.sample.append((lot, key))
+            if len(self.sample) > 2 * SAMPLE_KEYS:
+                self._thin()
+
+    def absorb(self, other: LoadSketch) -> None:
+        """Adds the counts of another sketch, without changing that sketch."""
+        self.operations += other.operations
+        self.bytes += other.bytes
+        self.seconds += other.seconds
+        for key in self.hot | other.hot:
+            own, theirs = self.hot.get(key, [self.floor] * 2), other.hot.get(key, [other.floor] * 2)
+            self.hot[key] = [own[0] + theirs[0], own[1] + theirs[1]]
+        self.floor += other.floor
+        if len(self.hot) > 2 * HOT_KEYS:
+            self._evict()
+        self.bar = min(self.bar, other.bar)
+        self.sample = [drawn for drawn in (*self.sample, *other.sample) if drawn[0] < self.bar]
+        if len(self.sample) > 2 * SAMPLE_KEYS:
+            self._thin()
+
+    def characters(self) -> int:
+        """Returns the length of all the keys that it holds."""
+        return sum(map(len, self.hot)) + sum(len(key) for _, key in self.sample)
+
+    def _evict(self) -> None:
+        self.floor = sorted([counted[0] for counted in self.hot.values()])[-HOT_KEYS - 1]
+        self.hot = {key: counted for key, counted in self.hot.items() if counted[0] > self.floor}
+
+    def _thin(self) -> None:
+        self.sample.sort()
+        self.bar = self.sample[SAMPLE_KEYS][0]
+        del self.sample[SAMPLE_KEYS:]
+
+
+@dataclass(slots=True, kw_only=True)
+class Traffic:
+    """The reads and writes of one replica."""
+
+    reads: LoadSketch = field(default_factory=LoadSketch)
+    writes: LoadSketch = field(default_factory=LoadSketch)
+
+    def absorb(self, other: Traffic) -> None:
+        self.reads.absorb(other.reads)
+        self.writes.absorb(other.writes)

@@ -1,0 +1,152 @@
+"""Applies MigrateRows, which backfills one batch of an online migration.
+
+Invariants:
+* one log entry changes both the rows and the cursor, so a backfill resumes at the same place after a crash;
+* a failed batch changes nothing and is refused identically on every replica, so the group keeps serving.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import LiteralString
+
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.ids import stamp_ms
+from dwd.base.migrations import Scope
+from dwd.base.sql_text import identifier, placeholders
+from dwd.meta.core.migrations import applied_table, commands
+from dwd.meta.core.migrations.commands import LedgerRow, MigrateRows, MigrationStage
+from dwd.meta.core.migrations.migration import ROWS, Migration, Walk
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.tx import At, Row, StatementFailed, Tx
+
+LOOKS_A_ROW = 4
+"""So many rows are verified for the cost of one that is changed."""
+KEY_CHARACTERS_SHOWN = 200
+MEND = "mend or delete that row and finalise again, or roll the upgrade back"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Batch:
+    """The rows behind a cursor. The `condition` holds for those of them that are not done, with `bindings`."""
+
+    rows: int
+    first: Row
+    end: Row
+    """The key of its last row. It is empty where the table ends before the batch is full."""
+    condition: LiteralString
+    bindings: Row
+
+
+def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, at: At) -> Receipt:
+    """Migrates one batch, or raises DwError. `migrations` are those of the active version."""
+    migration, walk, row = _judge(tx, migrations, command)
+    if row.is_done(backward=command.backward):
+        return Receipt(index=at.index, stamp=at.stamp)
+    turns = row.backward != command.backward
+    if turns:
+        row = replace(row, backward=command.backward, stage=MigrationStage.WALKING, rows=0, cursor="")
+    walks = row.stage is MigrationStage.WALKING
+    batch = _batch(tx, walk, row.cursor, command.limit * (1 if walks else LOOKS_A_ROW))
+    count = batch.rows if walks else 0
+    row = replace(
+        row,
+        duration_ms=stamp_ms(at.stamp) - row.started_unix_ms,
+        stage=MigrationStage(row.stage + (not batch.end)),
+        rows=row.rows + count,
+        cursor=_encoded(batch.end) if batch.end else "",
+    )
+    try:
+        with tx.tentatively():
+            applied_table.keep(tx, row)  # first, as triggers look there for the direction
+            if walks:
+                _change(tx, walk, batch)
+            else:
+                _verify(tx, migration, walk, batch)
+    except StatementFailed as error:
+        where = "at the row" if batch.rows == 1 else f"in the {batch.rows} rows from"
+        message = f"{migration.description} fails {where} {_shown(batch.first)} of {walk.table}: {error.message}"
+        raise Conflict(commands.FAILED, message, hint=MEND) from error
+    return Receipt(index=at.index, stamp=at.stamp, count=count, more=row.stage is not MigrationStage.DONE)
+
+
+def due(migrations: Sequence[Migration], rows: Sequence[LedgerRow], *, backward: bool) -> list[Migration]:
+    """Returns the migrations that a group with these rows must still backfill, in execution order."""
+    unfinished = {row.number for row in rows if not row.is_done(backward=backward)}
+    found = [one for one in migrations if one.number in unfinished and one.walk_of(backward=backward)]
+    return found[::-1] if backward else found
+
+
+def unfinished(migration: Migration) -> Conflict:
+    return Conflict(commands.UNFINISHED, f"{migration.description} comes first", hint="see `dwctl upgrade migrations`")
+
+
+def _judge(tx: Tx, migrations: Sequence[Migration], command: MigrateRows) -> tuple[Migration, Walk, LedgerRow]:
+    if not 0 < command.limit <= commands.BATCH_ROWS_MAX:
+        raise InvalidArgument("meta.limit", f"a limit of 1 to {commands.BATCH_ROWS_MAX} rows")
+    rows = applied_table.rows(tx)
+    row = next((one for one in rows if one.number == command.number), None)
+    migration = next((one for one in migrations if one.number == command.number), None)
+    if row is None or migration is None or (walk := migration.walk_of(backward=command.backward)) is None:
+        raise NotFound("migration.unknown", f"the active version has no such walk of a migration {command.number}")
+    waiting = due(migrations, rows, backward=command.backward)
+    if migration in waiting[1:]:
+        raise unfinished(waiting[0])
+    if applied_table.scope_of(tx) is Scope.SHARD:
+        bounds.require_trimmed(tx)  # a walk could make rows for the sibling's keys behind the trim
+    return migration, walk, row
+
+
+def _batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
+    """Only the keys at its ends leave SQLite, as handing a row out costs more than passing over it."""
+    after, columns, marks = _decoded(cursor), _columns(walk), placeholders(len(walk.key))
+    behind = f"({columns}) > ({marks})" if after else "TRUE"
+    rest = f"FROM {identifier(walk.table)} WHERE {behind}"
+    at_offset = f"SELECT {columns} {rest} ORDER BY {columns} LIMIT 1 OFFSET ?"
+    # nosemgrep: sql-from-values - declared as a literal
+    first, end = (tx.row(at_offset, (*after, offset)) or () for offset in (0, limit - 1))
+    within = f"({columns}) <= ({marks})" if end else "TRUE"
+    return _Batch(
+        # nosemgrep: sql-from-values - declared as a literal
+        rows=limit if end else next(tx.rows(f"SELECT count(*) {rest}", after))[0],
+        first=first,
+        end=end,
+        condition=f"({behind} AND {within} AND ({walk.done}) IS NOT TRUE)",
+        bindings=(*after, *end),
+    )
+
+
+def _change(tx: Tx, walk: Walk, batch: _Batch) -> None:
+    # nosemgrep: sql-from-values - declared as a literal
+    tx.run(walk.change.replace(ROWS, batch.condition), batch.bindings)
+
+
+def _verify(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> None:
+    columns = _columns(walk)
+    statement = f"SELECT {columns} FROM {identifier(walk.table)} WHERE {batch.condition} ORDER BY {columns} LIMIT 1"
+    # nosemgrep: sql-from-values - declared as a literal
+    if wrong := tx.row(statement, batch.bindings):
+        message = f"{migration.description} has left the row {_shown(wrong)} of {walk.table} in the wrong form"
+        raise Conflict(commands.UNVERIFIED, message, hint=MEND)
+
+
+def _columns(walk: Walk) -> LiteralString:
+    return ", ".join(f"{identifier(walk.table)}.{identifier(column)}" for column in walk.key)
+
+
+def _encoded(key: Row) -> str:
+    """A cursor is a JSON list. A blob stands in it as a list of one text, in hex."""
+    return json.dumps([[part.hex()] if isinstance(part, bytes) else part for part in key], separators=(",", ":"))
+
+
+def _decoded(cursor: str) -> Row:
+    return tuple(bytes.fromhex(part[0]) if isinstance(part, list) else part for part in json.loads(cursor or "[]"))
+
+
+def _shown(key: Row) -> str:
+    """Sessions keep refusals, so this may not depend on which characters this Python deems printable."""
+    parts = [ascii(part).removeprefix("b") for part in key]
+    return f"({', '.join(parts)[:KEY_CHARACTERS_SHOWN]})"

@@ -1,0 +1,75 @@
+"""Tracks the temporary local copies of archived versions, from shard version 11 on.
+
+    restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
+
+From that version on, a shard also checks once each block that was stored for a class (dwd.meta.core.shard.blocks).
+The class may use a remote tier, and uploads never write there directly.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import classes, deferred_moves, moves, versions
+from dwd.meta.core.shard.archive_commands import (
+    DueRestores,
+    GetSchemeUse,
+    Restored,
+    RestoresAnswer,
+    RestoreVersion,
+    SchemeUse,
+)
+from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.state import Shard, check_facts
+from dwd.meta.core.tx import At, Reader
+
+_ROW = "bucket = ? AND key = ? AND version = ?"
+
+
+def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
+    """Raises InvalidArgument."""
+    one, key = command.version, command.key.encode()
+    if one.key != command.key or command.until_unix_ms < 0 or not command.storage_class:
+        raise InvalidArgument("meta.restore", "a version is restored by its key, for a class, until a time")
+    classes.check(shard.tx, command.storage_class)
+    check_facts(size=0, etag="", headers=one.headers, checksum="")
+    row = (command.bucket, key, one.version)
+    found = versions.find(shard.tx, command.bucket, key, one.version)
+    if found is None or found.marker or not one.seen:
+        shard.tx.run(f"DELETE FROM restores WHERE {_ROW}", row)
+        return Receipt(index=at.index, stamp=at.stamp)
+    shard.admit_copy(command.bucket, key, command.bucket_epoch)
+    comes_back = bool(command.until_unix_ms)
+    (until,) = shard.tx.row(f"SELECT until FROM restores WHERE {_ROW}", row) or (0,)
+    if not moves.move(shard, command.bucket, one, command.storage_class, at, shared=comes_back, again=until < 0):
+        return Receipt(index=at.index, stamp=at.stamp)
+    if command.until_unix_ms:
+        shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))
+    else:  # the move may just have put a deferred one in its place
+        shard.tx.run(f"DELETE FROM restores WHERE {_ROW} AND until = ?", (*row, until))
+    return Receipt(index=at.index, stamp=at.stamp, count=1)
+
+
+def answer(reader: Reader, query: DueRestores | GetSchemeUse) -> RestoresAnswer | SchemeUse:
+    return _due_restores(reader, query) if isinstance(query, DueRestores) else _scheme_use(reader, query)
+
+
+def _due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
+    if not classes.know_depots(reader):
+        return RestoresAnswer(restored=(), next_unix_ms=0)
+    rows = reader.rows(
+        "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until > ? AND until <= ?"
+        f" AND {bounds.own_rows(reader)} ORDER BY until, bucket, key, version LIMIT ?",
+        (deferred_moves.due_above(reader), query.before_unix_ms, page_limit(query.limit)),
+    )
+    found = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
+    following = reader.row("SELECT min(until) FROM restores WHERE until > ?", (query.before_unix_ms,))
+    return RestoresAnswer(restored=found, next_unix_ms=(following or (0,))[0] or 0)
+
+
+def _scheme_use(reader: Reader, query: GetSchemeUse) -> SchemeUse:
+    """Rows of `blocks` are counted already, those of `gc` are few."""
+    held = reader.row("SELECT coalesce(sum(blocks), 0) FROM bucket_blocks WHERE profile = ?", (query.scheme,))
+    given_up = reader.row("SELECT count(*) FROM gc WHERE profile = ?", (query.scheme,))
+    return SchemeUse(blocks=(held or (0,))[0], given_up=(given_up or (0,))[0])

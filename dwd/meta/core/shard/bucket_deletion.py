@@ -1,0 +1,37 @@
+"""Applies SealBucket and UnsealBucket, the shard's steps in deleting a bucket."""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import cursors
+from dwd.meta.core.shard.commands import SealBucket, UnsealBucket
+from dwd.meta.core.shard.replication import feed
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.strong import bucket_configs
+from dwd.meta.core.tx import At
+
+
+def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
+    epoch, _ = shard.gate(command.bucket)
+    if command.bucket_epoch < epoch:
+        raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)
+    shard.flush()
+    shard.set_gate(command.bucket, command.bucket_epoch, sealed=True)
+    cursors.forget(shard, command.bucket)
+    row = shard.tx.row("SELECT objects, uploads FROM buckets WHERE bucket = ?", (command.bucket,))
+    objects, uploads = (0, 0) if row is None else row
+    if bucket_configs.era_of(shard, command.bucket):
+        objects = max(objects, 1)  # one may have been chosen that this region has not heard of
+    shared = bool(shard.region_for(command.bucket))
+    unsent = shared and feed.has_unsent_deletions(shard.tx, command.bucket)
+    contested = shared and shard.tx.row("SELECT 1 FROM displaced WHERE bucket = ?", (command.bucket,)) is not None
+    return Receipt(index=at.index, stamp=at.stamp, existed=contested, count=objects, size=uploads, more=unsent)
+
+
+def unseal_bucket(shard: Shard, command: UnsealBucket, at: At) -> Receipt:
+    epoch, _ = shard.gate(command.bucket)
+    if command.bucket_epoch < epoch:
+        raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)
+    shard.set_gate(command.bucket, command.bucket_epoch, sealed=False)
+    return Receipt(index=at.index, stamp=at.stamp)

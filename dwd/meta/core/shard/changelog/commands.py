@@ -1,0 +1,129 @@
+"""The commands and queries for the changelog ("history" on the wire), and for the holds that retain it.
+
+Stamps increase with every entry of a shard's log. So the stamp of any receipt is a watermark: no later command of that
+shard gets a stamp at or below it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.base.ids import Stamp
+from dwd.meta.core.query import Query
+from dwd.meta.core.shard.replication.rows import Content
+from dwd.meta.core.shard.rows import PlacedBlock
+
+HISTORY_LOST = "meta.history_lost"
+"""The code of the Conflict that says that a hold is missing, broken, or trimmed too far."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetHold:
+    """Keeps the changes of a scope from now on; an empty bucket stands for all. A hold that exists gets the new bound.
+    Refused: Conflict HISTORY_LOST where that is broken or has another scope; InvalidArgument.
+    """
+
+    hold: str
+    bucket: str = ""
+    prefix: str = ""
+    bytes_max: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrimHistory:
+    """Deletes the changes up to and including a stamp. If Receipt.more is set, send the command again."""
+
+    hold: str
+    through: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReleaseHold:
+    """Breaks a hold and deletes it with its changelog. If Receipt.more is set, send the command again."""
+
+    hold: str
+
+
+HistoryCommand = SetHold | TrimHistory | ReleaseHold
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VersionImage:
+    """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks tells.
+
+    In a history, `stamp` is that of the command which left it so, and `content` is None where that removed it.
+    """
+
+    bucket: str
+    key: str
+    version: int
+    stamp: Stamp
+    content: Content | None = None
+    versioned: bool = False
+    """It stands in the table `versions`."""
+    inline: bytes | None = field(default=None, repr=False)
+    blocks: tuple[PlacedBlock, ...] = ()
+    manifest: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ImagesAnswer:
+    images: tuple[VersionImage, ...]
+    more: bool
+    last_number: int = 0
+    """The place of the last image among the changes of its command."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScanVersions(Query[ImagesAnswer]):
+    """Asks for a page of a bucket's versions, markers and conflict records, ascending by key and then by name."""
+
+    bucket: str
+    prefix: str = ""
+    after_key: str = ""
+    after_version: int = 0
+    limit: int = 1_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HistoryPage(Query[ImagesAnswer]):
+    """Asks for a page of the changes with stamps in (after, through], oldest first. With `after_number` it begins
+    among the changes of the stamp `after`. Raises Conflict HISTORY_LOST.
+    """
+
+    hold: str
+    after: Stamp
+    through: Stamp
+    after_number: int | None = None
+    limit: int = 1_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HoldRow:
+    """A hold. Unless it is broken, it has every change after `since`. `oldest` and `newest` are 0 without any."""
+
+    hold: str
+    bucket: str
+    prefix: str
+    bytes_max: int
+    bytes_held: int
+    since: Stamp
+    broken: bool
+    oldest: Stamp
+    newest: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HoldsAnswer:
+    """The holds of a shard, and the stamp of the last entry that it has applied."""
+
+    holds: tuple[HoldRow, ...]
+    stamp: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetHolds(Query[HoldsAnswer]):
+    """Asks for all holds."""
+
+
+HistoryQuery = ScanVersions | HistoryPage | GetHolds

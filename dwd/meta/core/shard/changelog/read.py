@@ -1,0 +1,148 @@
+"""Answers ScanVersions, HistoryPage and GetHolds."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import Stamp
+from dwd.base.units import MIB
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, LockMode
+from dwd.meta.core.shard import read_objects
+from dwd.meta.core.shard.changelog import schema
+from dwd.meta.core.shard.changelog.commands import (
+    HISTORY_LOST,
+    GetHolds,
+    HistoryPage,
+    HistoryQuery,
+    HoldRow,
+    HoldsAnswer,
+    ImagesAnswer,
+    ScanVersions,
+    VersionImage,
+)
+from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.replication.rows import Content, ContentPart
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
+
+IMAGES_BYTES_MAX = 1 * MIB
+_ITEM_BYTES = 128
+_RANGE = "bucket = ?1 AND key >= ?2 AND key < ?3"
+_NEXT = "(key > ?2 OR name > ?4) ORDER BY key, name LIMIT ?5"
+# Each row of `objects` stands for at least one version. So a page needs no more of them, even if all are passed over.
+_SCAN = f"""
+SELECT 0, 0, bucket, key, {NULL_VERSION} AS name, {schema.OF_OBJECTS}
+    FROM (SELECT * FROM objects WHERE {_RANGE} ORDER BY key LIMIT ?5 + 1) AS shown
+    WHERE (key > ?2 OR name > ?4) AND NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = shown.key)
+UNION ALL SELECT * FROM (
+    SELECT 0, 0, bucket, key, iif(is_null, {NULL_VERSION}, stamp) AS name, {schema.OF_VERSIONS}
+    FROM versions WHERE {_RANGE} AND {_NEXT})
+UNION ALL SELECT * FROM (
+    SELECT 0, 0, bucket, key, stamp AS name, {schema.OF_DISPLACED} FROM displaced WHERE {_RANGE} AND {_NEXT})
+ORDER BY key, name LIMIT ?5
+"""
+_HISTORY = f"""
+SELECT number, stamp, bucket, key, version, {schema.IMAGE} FROM history
+WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL AND {bounds.INSIDE}
+ORDER BY stamp, number LIMIT ?
+"""
+_HOLDS = """
+SELECT *, (SELECT min(stamp) FROM history WHERE hold = holds.hold),
+    (SELECT max(stamp) FROM history WHERE hold = holds.hold)
+FROM holds ORDER BY hold
+"""
+
+
+def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
+    """Raises as the queries say, and Unavailable for a page while the shard's active version has no history."""
+    match query:
+        case GetHolds():
+            return _holds(reader)
+        case _ if not schema.is_kept(reader):
+            raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
+        case ScanVersions():
+            prefix, limit = query.prefix.encode(), read_objects.page_limit(query.limit)
+            first, end = bounds.keys_of(reader, query.bucket)
+            key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
+            rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, successor(prefix)), version, limit + 1)))
+            return _page(reader, rows, limit)
+        case HistoryPage():
+            return _history(reader, query)
+        case _:
+            assert_never(query)
+
+
+def _holds(reader: Reader) -> HoldsAnswer:
+    rows = reader.rows(_HOLDS) if schema.is_kept(reader) else ()
+    holds = tuple(
+        HoldRow(
+            hold=hold,
+            bucket=bucket,
+            prefix=prefix.decode(),
+            bytes_max=bytes_max,
+            bytes_held=bytes_held,
+            since=since,
+            broken=bool(broken),
+            oldest=Stamp(oldest or 0),
+            newest=Stamp(newest or 0),
+        )
+        for hold, bucket, prefix, bytes_max, bytes_held, since, broken, oldest, newest in rows
+    )
+    return HoldsAnswer(holds=holds, stamp=Stamp((reader.row("SELECT stamp FROM position") or (0,))[0]))
+
+
+def _history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
+    limit = read_objects.page_limit(query.limit)
+    after = (query.after, INTEGER_MAX if query.after_number is None else query.after_number)
+    hold = reader.row("SELECT since FROM holds WHERE hold = ? AND broken = 0", (query.hold,))
+    if hold is None or after < (hold[0], INTEGER_MAX):
+        raise Conflict(HISTORY_LOST, f"the hold {query.hold} no longer has all changes", hint="take a new base")
+    own = bounds.bounds_of(reader).as_columns()  # the child of a split has its sibling's earlier changes too
+    return _page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, *own, limit + 1))), limit)
+
+
+def _page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
+    images: list[VersionImage] = []
+    weight = number = 0
+    for row in rows[:limit]:
+        number, image = row[0], _image(reader, row)
+        images.append(image)
+        weight += _ITEM_BYTES + len(row[3]) + len(image.inline or b"")
+        if image.content is not None:
+            weight += len(image.content.headers) + _ITEM_BYTES * len(image.content.parts)
+            weight += sum(_ITEM_BYTES + len(placed.owned.key) for placed in image.blocks)
+        if weight > IMAGES_BYTES_MAX:
+            break
+    return ImagesAnswer(images=tuple(images), more=len(images) < len(rows), last_number=number)
+
+
+def _image(reader: Reader, row: Row) -> VersionImage:
+    _, stamp, bucket, key, version, versioned, modified, marker, mode, until, held = row[:11]
+    if versioned is None:
+        return VersionImage(bucket=bucket, key=key.decode(), version=version, stamp=stamp)
+    size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest = row[11:]
+    inline = None if inline_id is None else reader.row("SELECT data FROM inline_data WHERE id = ?", (inline_id,))
+    parts = read_objects.sized_parts(reader, manifest) if part_count and manifest else ()
+    content = Content(
+        size=size,
+        etag=etag,
+        modified=modified,
+        headers=headers,
+        checksum=checksum,
+        marker=bool(marker),
+        lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=bool(held)) if mode or held else UNLOCKED,
+        parts=tuple(ContentPart(size=length, checksum=summed) for length, summed in parts),
+        sealing=sealing,
+    )
+    return VersionImage(
+        bucket=bucket,
+        key=key.decode(),
+        version=version,
+        stamp=stamp,
+        content=content,
+        versioned=bool(versioned),
+        inline=inline[0] if inline else None,  # lost bytes make it unsaved, and spare the rest of the page
+        blocks=tuple(read_objects.place(reader, blocks, 0, 0, b"")) if blocks else (),
+        manifest=manifest or 0,
+    )

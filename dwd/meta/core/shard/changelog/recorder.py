@@ -1,0 +1,108 @@
+"""Writes the changelog: an image of each version that a command changed.
+
+An image only points to its version's data. When the version is deleted, the changelog inherits the reference in a
+separate row, which is trimmed after all images that use it. So a put costs one small row, and copies no data.
+
+Invariants:
+* all code that changes a row of `objects`, `versions` or `displaced` calls `touch`;
+* a hold breaks at the end of the command that exceeds its limit, regardless of batching; this never fails a write.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import LiteralString
+
+from dwd.base.versions import NULL_VERSION, is_displaced, is_draft
+from dwd.meta.core.shard.changelog import schema
+from dwd.meta.core.tx import At, Row, Tx
+
+ROW_BYTES = 256
+"""The size charged for a row, besides its key and headers."""
+_KEY = "bucket = ?1 AND key = ?2"
+_NULL = (
+    f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"
+    f" SELECT {schema.OF_OBJECTS} FROM objects WHERE {_KEY} AND NOT EXISTS (SELECT 1 FROM versions WHERE {_KEY})"
+)
+_NAMED = f"SELECT {schema.OF_VERSIONS} FROM versions WHERE {_KEY} AND stamp = ?3 AND is_null = 0"
+_DISPLACED = f"SELECT {schema.OF_DISPLACED} FROM displaced WHERE {_KEY} AND stamp = ?3"
+_COLUMNS = schema.IMAGE.split(", ")
+_HEADERS = _COLUMNS.index("headers")
+_REMOVED: Row = (None,) * len(_COLUMNS)
+_CHANGE = f"INSERT INTO history VALUES (?, ?, ?, ?, ?, ?, ?{', ?' * len(_COLUMNS)})"
+_INHERIT = "INSERT INTO history (hold, stamp, number, weight, inline_id, blocks, manifest) VALUES (?, ?, ?, ?, ?, ?, ?)"
+
+
+@dataclass(slots=True)
+class _Hold:
+    name: str
+    bucket: str
+    prefix: bytes
+    room_bytes: int
+    added_bytes: int = 0
+
+
+class ChangelogWriter:
+    """Tracks the unbroken holds of one shard. Their sizes are written once per batch."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self._holds: list[_Hold] | None = None
+        self._number = 0
+        self.touched: dict[tuple[str, bytes, int], list[_Hold]] = {}
+
+    def touch(self, bucket: str, key: bytes, version: int) -> None:
+        """Notes that the present command writes, changes or removes a version."""
+        if holds := self._covering(bucket, key, version):
+            self.touched[bucket, key, version] = holds
+
+    def inherit(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
+        """Returns how many holds now own the bytes of a touched version. `place` is (inline id, blocks, manifest)."""
+        holds = self.touched.get((bucket, key, version), ())
+        for hold in holds:
+            self._append(_INHERIT, hold, ROW_BYTES + size, place, at)
+        return len(holds)
+
+    def record(self, at: At) -> None:
+        """Writes the images at the end of a command that has touched versions."""
+        for name, holds in self.touched.items():
+            if name[2] == NULL_VERSION:
+                image = self._tx.row(_NULL, name[:2])
+            else:
+                image = self._tx.row(_DISPLACED if is_displaced(name[2]) else _NAMED, name)
+            weight = ROW_BYTES + len(name[1]) + (len(image[_HEADERS]) if image else 0)
+            for hold in holds:
+                self._append(_CHANGE, hold, weight, name + (image or _REMOVED), at)
+        self.touched.clear()
+        self._number = 0
+        for hold in self._holds or ():
+            if hold.room_bytes < 0:
+                self._tx.run("UPDATE holds SET broken = 1 WHERE hold = ?", (hold.name,))
+                self.forget()
+
+    def flush(self) -> None:
+        """Writes the sizes of the holds."""
+        for hold in self._holds or ():
+            if hold.added_bytes:
+                statement = "UPDATE holds SET bytes_held = bytes_held + ? WHERE hold = ?"
+                self._tx.run(statement, (hold.added_bytes, hold.name))
+                hold.added_bytes = 0
+
+    def forget(self) -> None:
+        """Writes the sizes of the holds, and reloads the holds on their next use."""
+        self.flush()
+        self._holds = None
+
+    def _append(self, statement: LiteralString, hold: _Hold, weight: int, values: Row, at: At) -> None:
+        self._number += 1
+        self._tx.run(statement, (hold.name, at.stamp, self._number, weight, *values))
+        hold.added_bytes += weight
+        hold.room_bytes -= weight
+
+    def _covering(self, bucket: str, key: bytes, version: int) -> list[_Hold]:
+        if self._holds is None:
+            statement = "SELECT hold, bucket, prefix, bytes_max - bytes_held FROM holds WHERE broken = 0 ORDER BY hold"
+            self._holds = [_Hold(*row) for row in self._tx.rows(statement)] if schema.is_kept(self._tx) else []
+        if not self._holds or is_draft(version):
+            return []
+        return [hold for hold in self._holds if hold.bucket in {"", bucket} and key.startswith(hold.prefix)]

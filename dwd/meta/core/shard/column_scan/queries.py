@@ -1,0 +1,62 @@
+"""The query for a page of columns, and its answer. Daemons of earlier releases refuse it as unknown."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.meta.core.query import Query
+
+ROWS_MAX = 16_384
+"""Bounds the read transaction of a page."""
+
+
+class ObjectFact(IntEnum):
+    """What a column tells of each object. Each is written as a cell of `dwd.features.sql.core.pages`."""
+
+    KEY = 0
+    PREFIX = 1
+    VERSION = 2
+    IS_LATEST = 3
+    IS_DELETE_MARKER = 4
+    SIZE = 5
+    ETAG = 6
+    MODIFIED = 7
+    STORAGE_CLASS = 8
+    PARTS = 9
+    CONTENT_TYPE = 10
+    METADATA = 11
+    TAGS = 12
+    CHECKSUM = 13
+    SEALING = 14
+    """The first two bytes of the row's sealing, in hex and in brackets."""
+    HEADERS = 15
+    """The headers in their stored form."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObjectColumns:
+    """`columns` are in the order of the facts. With `more`, the next page goes on at `first` and `below`."""
+
+    rows: int
+    columns: tuple[bytes, ...]
+    more: bool = False
+    first: bytes = b""
+    below: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScanObjects(Query[ObjectColumns]):
+    """Asks for the objects of a bucket whose keys lie from `first` up to, but without, `end`."""
+
+    bucket: str
+    first: bytes
+    end: bytes
+    facts: tuple[ObjectFact, ...]
+    versions: bool = False
+    """Asks for all versions and delete markers instead, by key and newest first."""
+    below: int = 0
+    """Unless it is 0, the versions of the key `first` begin below this stamp."""
+    secret: bytes = b""
+    """Objects whose sealing begins with these two bytes tell no content type, metadata or checksum."""
+    limit: int = ROWS_MAX

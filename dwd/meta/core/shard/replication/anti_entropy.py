@@ -1,0 +1,140 @@
+"""Answers queries about a bucket's Merkle tree, and about the delivery of its entries to another region."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import assert_never
+
+from dwd.base.crdt.merkle import DIGEST_BYTES, FANOUT, MODULUS, leaf_of
+from dwd.base.ids import Stamp
+from dwd.meta.core.shard.replication import entries, filters
+from dwd.meta.core.shard.replication.anti_entropy_queries import (
+    Delivery,
+    Sighting,
+    SightingsAnswer,
+    SumTree,
+    SurveyFailures,
+    SurveyKey,
+    SurveyLeaves,
+    SurveyQuery,
+    TreeAnswer,
+    TreeNode,
+)
+from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.tx import Reader, Row
+
+PAGE_ROWS = STEP_ROWS
+"""One command can add a whole page to the retry queue."""
+_COLUMNS = ", ".join(f"e.{column}" for column in entries.COLUMNS.split(", "))
+_SIGHTINGS = f"""
+SELECT {_COLUMNS}, coalesce(d.since, e.since), coalesce(d.reason, ''),
+    coalesce(
+        1 + d.parked, (e.source != ?2 OR e.changed <= coalesce(f.sifted, 0)) AND e.changed > coalesce(f.cursor, 0)
+    ) AS delivery
+FROM entries AS e
+LEFT JOIN feeds AS f ON f.bucket = ?1 AND f.region = ?2
+LEFT JOIN debts AS d ON d.bucket = ?1 AND d.key = e.key AND d.slot = e.slot AND d.region = ?2
+WHERE e.bucket = ?1 AND e.leaf = ?3
+"""
+
+
+def answer(reader: Reader, query: SurveyQuery) -> object:
+    """Raises what the query names. A shard that trims answers only about single keys."""
+    if not isinstance(query, SurveyKey):
+        bounds.require_trimmed(reader)
+    match query:
+        case SumTree():
+            return _tree(reader, query)
+        case SurveyLeaves():
+            return _page(reader, query, _in_leaves(reader, query))
+        case SurveyKey():
+            key = query.key.encode()
+            statement = f"{_SIGHTINGS} AND e.key = ?4 ORDER BY delivery DESC, e.slot DESC LIMIT ?5"
+            return _page(
+                reader,
+                query,
+                list(reader.rows(statement, (query.bucket, query.region, leaf_of(key), key, PAGE_ROWS + 1))),
+            )
+        case SurveyFailures():
+            return _page(reader, query, _failures(reader, query))
+        case _:
+            assert_never(query)
+
+
+def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
+    """Returns one node for each number among (number, digest, versions), in their order."""
+    sums: dict[int, tuple[int, int]] = {}
+    for number, digest, versions in terms:
+        before = sums.get(number, (0, 0))
+        sums[number] = (before[0] + int.from_bytes(digest), before[1] + versions)
+    return tuple(
+        TreeNode(number=number, digest=(total % MODULUS).to_bytes(DIGEST_BYTES), versions=versions)
+        for number, (total, versions) in sorted(sums.items())
+    )
+
+
+def place_of(slot: Slot | None) -> tuple[int, bytes, int]:
+    """Returns a slot's sort key in leaf order. None sorts first."""
+    return (-1, b"", 0) if slot is None else (leaf_of(slot.key.encode()), slot.key.encode(), slot.name)
+
+
+def _tree(reader: Reader, query: SumTree) -> TreeAnswer:
+    ready = "SELECT 1 FROM shares WHERE bucket = ? AND identity = ? AND own != 0 AND walk_key IS NULL"
+    if not reader.row(ready, (query.bucket, query.identity)):
+        raise entries.not_shared(query.bucket)
+    if not query.branches:
+        statement = "SELECT leaf / ?, digest, versions FROM leaves WHERE bucket = ?"
+        return TreeAnswer(nodes=sum_nodes(reader.rows(statement, (FANOUT, query.bucket))))
+    statement = "SELECT leaf, digest, versions FROM leaves WHERE bucket = ? AND leaf >= ? AND leaf < ?"
+    firsts = [branch * FANOUT for branch in range(FANOUT) if branch in query.branches]
+    rows = (row for first in firsts for row in reader.rows(statement, (query.bucket, first, first + FANOUT)))
+    return TreeAnswer(nodes=sum_nodes(rows))
+
+
+def _in_leaves(reader: Reader, query: SurveyLeaves) -> list[Row]:
+    statement = f"{_SIGHTINGS} AND (e.key, e.slot) > (?4, ?5) ORDER BY e.key, e.slot LIMIT ?6"
+    after = place_of(query.after)
+    rows: list[Row] = []
+    for leaf in sorted(set(query.leaves)):
+        if leaf >= after[0] and len(rows) <= PAGE_ROWS:
+            start = max(after, (leaf, b"", 0))
+            rows += reader.rows(statement, (query.bucket, query.region, *start, PAGE_ROWS + 1 - len(rows)))
+    return rows
+
+
+def _failures(reader: Reader, query: SurveyFailures) -> list[Row]:
+    debts = reader.rows(
+        "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) AND +region = ?"
+        " AND parked = ? AND (parked OR reason != '') ORDER BY key, slot LIMIT ?",
+        (query.bucket, *place_of(query.after)[1:], query.region, int(query.parked), PAGE_ROWS + 1),
+    )
+    statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
+    found = (reader.row(statement, (query.bucket, query.region, leaf_of(key), key, name)) for key, name in list(debts))
+    return [row for row in found if row is not None]
+
+
+def _page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
+    rules, _ = filters.of_feed(reader, query.bucket, query.region)
+    sightings = tuple(_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
+    return SightingsAnswer(sightings=sightings, more=len(rows) > PAGE_ROWS)
+
+
+def _sighting(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
+    entry, (since, reason, delivery) = entries.entry_of(row[:-3]), row[-3:]
+    return Sighting(
+        slot=entry.slot,
+        dot=entry.register.dot,
+        dated=entry.register.dated,
+        deleted=entry.register.deleted,
+        edits=entry.register.notes.seen,
+        has_replacement=entry.register.replacement is not None,
+        etag=entry.etag,
+        size=entry.size,
+        changed=entry.changed,
+        since=Stamp(since),
+        delivery=Delivery(delivery),
+        reason=reason,
+        left_out=filters.leave_out(reader, bucket, rules, entry),
+    )

@@ -1,0 +1,57 @@
+"""Dispatches each replication command to its handler."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.versions import is_draft
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.replication import (
+    bucket_setup,
+    commands,
+    conflict_resolution,
+    entries,
+    eviction,
+    feed,
+    inbound,
+    merge,
+)
+from dwd.meta.core.shard.replication.conflict_commands import CloseConflict
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.strong import bucket_configs, drafts
+from dwd.meta.core.tx import At
+
+
+def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # noqa: C901, PLR0911, PLR0912 - a table
+    """Applies the command, or raises DwError before the first write."""
+    match command:
+        case commands.SetWriteGate():
+            bucket_configs.follow(shard, command)
+            shard.set_write_gate(command.revision, command.refusal)
+            return Receipt(index=at.index, stamp=at.stamp)
+        case commands.ShareBucket():
+            return bucket_setup.share_bucket(shard, command, at)
+        case commands.ForgetBucket():
+            return bucket_setup.forget_bucket(shard, command, at)
+        case _ if not shard.region_for(command.bucket):
+            raise entries.not_shared(command.bucket)
+        case commands.MergeRemote() if is_draft(command.slot):
+            return drafts.receive(shard, command, at)
+        case commands.MergeRemote():
+            return merge.merge_remote(shard, command, at)
+        case CloseConflict():
+            return conflict_resolution.close_conflict(shard, command, at)
+        case commands.StageRemote():
+            return inbound.stage(shard, command, at)
+        case commands.AdvanceFeed():
+            return feed.advance(shard.tx, command, at)
+        case commands.SettleDebts():
+            return feed.settle(shard.tx, command, at)
+        case commands.AdoptVersions():
+            return bucket_setup.adopt_versions(shard, command, at)
+        case commands.CollectTombstones():
+            return feed.collect_tombstones(shard, command, at)
+        case commands.DropCopies():
+            return eviction.drop_copies(shard, command, at)
+        case _:
+            assert_never(command)

@@ -1,0 +1,175 @@
+"""The commands for replicated buckets. Each is safe to send twice. All but the first two fail with Unavailable
+geo.not_shared until ShareBucket has been applied.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.crdt.register import NO_DOT, Register
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.strong_buckets import Pact
+from dwd.base.versions import Versioning
+from dwd.meta.core.shard.replication.conflict_commands import CloseConflict
+from dwd.meta.core.shard.replication.rows import Content, Debt, Slot
+from dwd.meta.core.shard.rows import Room
+
+STEP_ROWS = 400
+"""How many entries one command walks over, collects or accounts for."""
+DROP_COPIES_VERSION = 19
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetWriteGate:
+    """Makes the shard refuse this region's writes with the message `refusal`, or accept them if that is empty. It has
+    no effect if the shard follows a later revision of the federation config.
+    """
+
+    revision: int
+    refusal: str
+    pacts: tuple[Pact, ...] = ()
+    """The configs of strong buckets. These buckets accept only drafts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ShareBucket:
+    """Starts to record the bucket's writes, and to replicate them to exactly `peers`. Refused: Conflict
+    geo.other_bucket until an earlier bucket of that name has been removed by ForgetBucket.
+    """
+
+    bucket: str
+    created: Stamp
+    identity: int
+    own: RegionId
+    peers: tuple[RegionId, ...]
+    filters: tuple[str, ...] = ()
+    """`Replication.filters` of each peer, in their order."""
+    stale: bool = False
+    """This region holds the bucket no more, and others can seed: new peers get only what it has not sent yet."""
+    added: tuple[RegionId, ...] = ()
+    """Peers that may have left and dropped their copies. From DROP_COPIES_VERSION on, a new feed offers them also what
+    they had sent themselves.
+    """
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ForgetBucket:
+    """Deletes a batch of a deleted bucket's entries and conflict records. Receipt.more is set if others remain."""
+
+    bucket: str
+    created: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdoptVersions:
+    """Creates entries for a batch of versions that predate replication. Receipt.more is set if others remain."""
+
+    bucket: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CollectTombstones:
+    """Forgets some tombstones that every region has acknowledged and that are older than `before`. Receipt.count."""
+
+    bucket: str
+    before: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Copy:
+    """An entry as it was when it was compared."""
+
+    slot: Slot
+    changed: Stamp
+    withdrawn: bool = False
+    """Drops it even if a region lacks it, unless it is locked. Its tombstone loses against every write."""
+    lost_to: Stamp = NO_DOT
+    """With this, a withdrawn object becomes a conflict record."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DropCopies:
+    """Removes entries with their versions, unless they have changed or are owed to a region. Receipt.count."""
+
+    bucket: str
+    copies: tuple[Copy, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdvanceFeed:
+    """The region has all entries in (`after`, `until`] but `owed`. Refused: Conflict geo.cursor_moved."""
+
+    bucket: str
+    region: RegionId
+    after: Stamp
+    until: Stamp
+    owed: tuple[Debt, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SettleDebts:
+    """Updates a region's retry queue: the region has received `paid`, and still lacks `owed`."""
+
+    bucket: str
+    region: RegionId
+    paid: tuple[Debt, ...] = ()
+    owed: tuple[Debt, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StageRemote:
+    """Appends a block to a version that arrives from another region, at byte `within` of its list number `part`.
+    Refused: Busy geo.piece_misplaced where the list has another length.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    slot: int
+    dot: Stamp
+    part: int
+    within: int
+    block: StoredBlock
+    salt: bytes = b""
+    storage_class: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MergeRemote:
+    """Merges what another region holds in a slot. The bytes are `inline`, one `block`, or were staged.
+
+    Receipt.existed: the content was not needed, and nothing names `block`. Receipt.more: a conflict was recorded.
+    Refused: Busy geo.content_needed; Unavailable geo.clock_ahead, geo.settings_behind; Conflict geo.maybe_deleted,
+    geo.stamp_taken; PermissionDenied objects.locked, meta.quota_exceeded; InvalidArgument.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    created: Stamp
+    versioning: Versioning
+    slot: int
+    register: Register
+    source: RegionId
+    vouched: Stamp
+    """When the source last had reason to believe that the version exists."""
+    content: Content | None = None
+    inline: bytes | None = field(default=None, repr=False)
+    block: StoredBlock | None = None
+    storage_class: str = ""
+    room: Room | None = None
+
+
+SharedKeyedCommand = CloseConflict | MergeRemote | StageRemote
+SharedCommand = (
+    SharedKeyedCommand
+    | SetWriteGate
+    | ShareBucket
+    | ForgetBucket
+    | AdoptVersions
+    | CollectTombstones
+    | DropCopies
+    | AdvanceFeed
+    | SettleDebts
+)

@@ -1,0 +1,174 @@
+"""Conflict records, the queries for them, and the command that closes one."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+
+from dwd.base.blocks import StoredBlock
+from dwd.base.crdt.register import NO_DOT, Register
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
+from dwd.meta.core.query import Query
+from dwd.meta.core.shard.rows import ObjectRow, Room
+
+RECORDS_PAGE_MAX = 100
+DECISIONS_MAX = 500
+"""A shard remembers so many decisions of each bucket."""
+LOSER_DELETED_VERSION = 19
+REPLACEMENTS_VERSION = 19
+"""From this version on, a region keeps each side of a conflict until it has what a decision made of that side."""
+KEEP_EDITS_VERSION = 19
+"""From this version on, edits of tags and access survive a concurrent resolution write."""
+
+
+class Keep(IntEnum):
+    """Selects what is kept when a conflict is resolved."""
+
+    CURRENT = 0
+    LOSER = 1
+    BOTH = 2
+    MERGED = 3
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictRecord:
+    """A conflicting version and its key's current version. `current_row` is None if the key has no version."""
+
+    loser: Register
+    loser_row: ObjectRow
+    current: Register | None
+    current_row: ObjectRow | None
+    recorded: Stamp
+    """When this region last got news of the record."""
+    is_early: bool
+    """The record came to this region before the write that it lost to."""
+    is_overtaken: bool
+    """A client wrote or deleted the key after it had seen a side of the conflict."""
+    is_current_overtaken: bool
+    """The current side is a conflicting version that a resolution restored after a client overwrote it."""
+    is_loser_deleted: bool = False
+    """A client deleted the key in a region that had the conflicting version. Set from LOSER_DELETED_VERSION on."""
+
+    @property
+    def key(self) -> str:
+        """The key that both sides were written to."""
+        return self.loser_row.key
+
+    @property
+    def seen(self) -> Stamp:
+        """A value that changes whenever the current side is written, edited or deleted."""
+        return NO_DOT if self.current is None else self.current.newest
+
+    @property
+    def current_object(self) -> ObjectRow | None:
+        """What a client would read; None where the key is deleted."""
+        return None if self.current_row is None or self.current_row.marker else self.current_row
+
+    @property
+    def has_later_version(self) -> bool:
+        """Whether the key has a named version that is newer than the slot in conflict."""
+        return self.current_row is not None and self.current_row.version != NULL_VERSION
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictDecision:
+    """Who closed a record, and how."""
+
+    key: str
+    dot: Stamp
+    keep: Keep
+    who: str
+    decided: Stamp
+    suffix: str
+    loser_region: RegionId
+    current_region: RegionId
+    """0 for a deletion that was long past."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MergedObject:
+    """What a merge hook made of both sides. Without a `block`, its bytes are inline."""
+
+    size: int
+    etag: str
+    headers: bytes
+    block: StoredBlock | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CloseConflict:
+    """Closes the record of the write `dot`, and writes what is kept of it, in one step.
+
+    Refused: NotFound geo.no_such_conflict; Conflict geo.conflict_changed, geo.conflict_key_taken; Busy
+    geo.winner_under_way; PermissionDenied meta.quota_exceeded; InvalidArgument.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    versioning: Versioning
+    dot: Stamp
+    seen: Stamp
+    """`ConflictRecord.seen` when it was decided. Keep.BOTH does not depend on it."""
+    keep: Keep
+    who: str
+    automatic: bool = False
+    """A strategy decided. What replaces the current side is then a ruling (`dwd.base.crdt.resolutions`)."""
+    suffix: str = ""
+    """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
+    merged: MergedObject | None = None
+    inline: bytes | None = field(default=None, repr=False)
+    sealing: bytes = field(default=b"", repr=False)
+    """With Keep.BOTH and Keep.MERGED, this and `inline` are sealed for the key that is written."""
+    lock: Lock = UNLOCKED
+    room: Room | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictsAnswer:
+    records: tuple[ConflictRecord, ...]
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictsPage(Query[ConflictsAnswer]):
+    """Asks for records by key, the latest write of each key first, behind that of `after_key` and `after_dot`."""
+
+    bucket: str
+    prefix: str = ""
+    after_key: str = ""
+    after_dot: int = 0
+    limit: int = RECORDS_PAGE_MAX
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictCount:
+    bucket: str
+    records: int
+    bytes: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConflictCountsAnswer:
+    buckets: tuple[ConflictCount, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CountConflicts(Query[ConflictCountsAnswer]):
+    """Asks which buckets have open records, and how many."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DecisionsAnswer:
+    decisions: tuple[ConflictDecision, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetDecisions(Query[DecisionsAnswer]):
+    """Asks for the decisions that the shard remembers of a bucket."""
+
+    bucket: str
+
+
+ConflictQuery = ConflictsPage | CountConflicts | GetDecisions

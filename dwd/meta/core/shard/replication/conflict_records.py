@@ -1,0 +1,98 @@
+"""Stores the writes and deletions that lost a conflict, as conflict records and traces (`dwd.base.crdt.resolutions`).
+
+Both use the slot `displaced_name(dot)`. A trace is a tombstone from the start. A closed record is a tombstone
+with its own dot, and still shows what the record's writer had seen.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from dwd.base.crdt import merkle, resolutions
+from dwd.base.crdt.register import Register, displaces
+from dwd.base.ids import stamp_ms
+from dwd.base.versions import NULL_VERSION, Versioning, displaced_name
+from dwd.meta.core.shard.replication import entries, slots
+from dwd.meta.core.shard.replication.conflict_commands import REPLACEMENTS_VERSION
+from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.versions import Version
+from dwd.meta.core.tx import At, Reader, has_version
+
+SUCCESSORS_MAX = 64
+"""How many of a key's later conflicting versions are checked for having seen a write."""
+_LATER = (
+    f"SELECT {entries.COLUMNS} FROM entries"
+    " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"
+)
+
+
+def give_way(
+    shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
+) -> int:
+    """Notes what `there` had not seen of the write that it replaces. Returns as `record` does."""
+    if found is not None and not found.marker:
+        # The arbiter has made the same record of a winner that it put aside. That may lack edits, or never arrive.
+        is_put_aside = resolutions.puts_aside(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
+        is_kept = displaces(there, here) or is_put_aside
+        return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
+    trace = resolutions.trace_of(here, there) if slot.name == NULL_VERSION else None
+    beside = Slot(key=slot.key, name=displaced_name(here.dot))
+    if trace is not None and entries.find(shard.tx, bucket, beside) is None:
+        entries.put(shard, bucket, beside, trace, at, old=None)
+    return 0
+
+
+def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
+    """Returns the name under which to store the conflicting version, or 0 if its record has already arrived."""
+    slot, held = Slot(key=key, name=displaced_name(loser.dot)), found.content
+    if entries.find(shard.tx, bucket, slot) is not None:
+        return 0
+    entries.put(shard, bucket, slot, replace(loser, lost_to=winner.dated), at, old=None, size=held.size, etag=held.etag)
+    return slot.name
+
+
+def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> bool:
+    """Returns whether a client wrote over what the register holds, or deleted it, and lost in turn."""
+    return any(_successors(reader, bucket, key, register))
+
+
+def is_deleted(reader: Reader, bucket: str, key: str, loser: Register, winner: Register | None) -> bool:
+    """Returns whether a client's deletion saw the conflicting version, even if it lost or was overwritten."""
+    origin = resolutions.origin_of(loser)
+    if (
+        winner is not None
+        and resolutions.has_seen(winner, origin)
+        and (winner.deleted or resolutions.follows_deletion(winner, origin))
+    ):
+        return True
+    later = _successors(reader, bucket, key, loser)
+    return any(_is_trace(one) or resolutions.follows_deletion(one.register, origin) for one in later)
+
+
+def retract(shard: Shard, bucket: str, key: str, versioning: Versioning, at: At) -> None:
+    """Undoes a resolution write that restored what a client deleted. Its data becomes a conflict record again."""
+    slot = Slot(key=key, name=NULL_VERSION)
+    old = entries.find(shard.tx, bucket, slot)
+    if old is None or not resolutions.restores(old.register):
+        return
+    found = slots.find(shard.tx, bucket, slot)
+    if found is None or not any(map(_is_trace, _successors(shard.tx, bucket, key, old.register))):
+        return
+    if found.lock.protects(stamp_ms(at.stamp)):
+        return
+    tombstone = resolutions.overrule(old.register, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    keep_as = record(shard, bucket, key, old.register, tombstone, found, at)
+    slots.refill(shard, bucket, slot, None, at, versioning=versioning, keep_as=keep_as)
+    entries.put(shard, bucket, slot, tombstone, at, old=old)
+
+
+def _successors(reader: Reader, bucket: str, key: str, register: Register) -> Iterator[SharedEntry]:
+    origin, raw = resolutions.origin_of(register), key.encode()
+    rows = list(reader.rows(_LATER, (bucket, merkle.leaf_of(raw), raw, displaced_name(origin), SUCCESSORS_MAX)))
+    return (entry for entry in map(entries.entry_of, rows) if resolutions.has_seen(entry.register, origin))
+
+
+def _is_trace(entry: SharedEntry) -> bool:
+    return entry.register.deleted and entry.slot.name == displaced_name(entry.register.dot)

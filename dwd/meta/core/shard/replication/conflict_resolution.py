@@ -1,0 +1,172 @@
+"""Applies CloseConflict: closes a conflict record, and stores the chosen result as a local write.
+
+Invariants:
+* one transaction releases the record's data and writes its replacement, so after a crash both or neither happened;
+* the conflicting version is never decrypted here, so objects under customer-provided keys can be chosen too;
+* a winner that a strategy replaces with the conflicting version becomes a conflict record itself.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.crdt.clock import region_of
+from dwd.base.crdt.notes import UNEDITED, edit_notes
+from dwd.base.crdt.register import Register, Replacement
+from dwd.base.crdt.resolutions import origin_of, overrule
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Versioning, displaced_name
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import blocks, objects, quotas, versions
+from dwd.meta.core.shard.replication import conflict_records, entries, read_conflicts, slots, version_notes
+from dwd.meta.core.shard.replication.conflict_commands import (
+    DECISIONS_MAX,
+    KEEP_EDITS_VERSION,
+    REPLACEMENTS_VERSION,
+    CloseConflict,
+    ConflictRecord,
+    Keep,
+)
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.tx import At, Tx, has_version
+
+
+def no_such_conflict(bucket: str) -> NotFound:
+    """Returns the error for a record that is closed, or has not come to this region yet."""
+    hint = f"`dwctl geo conflict list {bucket}` shows the open ones, `dwctl geo conflict log {bucket}` the decided ones"
+    return NotFound("geo.no_such_conflict", "no such conflict is open in this region", hint=hint)
+
+
+def changed() -> Conflict:
+    """Returns the error for a decision about a version that the key no longer has."""
+    return Conflict(
+        "geo.conflict_changed",
+        "the object was changed after the conflict was looked at",
+        hint="look again with `dwctl geo conflict show`",
+    )
+
+
+def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
+    """Applies CloseConflict, or raises one of its errors before the first write."""
+    bucket, key = command.bucket, command.key.encode()
+    shard.admit(bucket, key + command.suffix.encode(), command.bucket_epoch)
+    slot = Slot(key=command.key, name=displaced_name(command.dot))
+    record, found = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    if record is None or found is None:
+        raise no_such_conflict(bucket)
+    _check(command, record)
+    replacement = _earlier_copy(shard.tx, command, found.content)
+    if command.keep is not Keep.CURRENT and replacement is None:
+        replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
+        _write(shard, command, record, found.content, at)
+    slots.vacate(shard, bucket, slot, found, at)
+    closed = overrule(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    closed = replace(closed, replacement=replacement)
+    entries.put(shard, bucket, slot, closed, at, old=entries.find(shard.tx, bucket, slot))
+    _remember(shard.tx, command, record, at)
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def _check(command: CloseConflict, record: ConflictRecord) -> None:
+    keep = command.keep
+    if bool(command.suffix) != (keep is Keep.BOTH) or (command.merged is not None) != (keep is Keep.MERGED):
+        raise InvalidArgument("geo.malformed", "keeping both sides takes a suffix, and merging takes an object")
+    if keep is not Keep.BOTH and record.seen != command.seen:
+        raise changed()
+    if _is_ruling(command) and (
+        command.versioning is Versioning.ENABLED or record.has_later_version or record.is_overtaken
+    ):
+        raise changed()
+    if keep is Keep.CURRENT and record.is_early:
+        raise Busy(
+            "geo.winner_under_way",
+            "the write that won has not come to this region yet",
+            hint="wait for it, decide in its region, or keep the loser or both",
+        )
+
+
+def _earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
+    """Finds the conflicting version under its new key. Its sender may have failed before sending the tombstone."""
+    if not (command.automatic and command.suffix and has_version(tx, REPLACEMENTS_VERSION)):
+        return None
+    entry = entries.find(tx, command.bucket, Slot(key=command.key + command.suffix, name=NULL_VERSION))
+    if entry is None or (entry.size, entry.etag) != (lost.size, lost.etag):
+        return None
+    return Replacement(suffix=command.suffix, dot=entry.register.dot)
+
+
+def _is_ruling(command: CloseConflict) -> bool:
+    return command.automatic and command.keep in {Keep.LOSER, Keep.MERGED}
+
+
+def _write(shard: Shard, command: CloseConflict, record: ConflictRecord, lost: objects.Present, at: At) -> None:
+    bucket, key = command.bucket, (command.key + command.suffix).encode()
+    new, old = _new_object(shard.tx, command, lost), objects.find(shard.tx, bucket, key)
+    fresh = () if command.merged is None or command.merged.block is None else (command.merged.block,)
+    if command.suffix and old is not None:
+        raise Conflict("geo.conflict_key_taken", "the key with that suffix exists", hint="choose another --suffix")
+    if sum(source is not None for source in (new.inline, new.blocks, new.manifest)) != 1:
+        raise InvalidArgument("geo.malformed", "an object is either inline or in blocks")
+    check_facts(size=new.size, etag=new.etag, headers=new.headers, checksum=new.checksum)
+    check_sealing(new.sealing)
+    versions.check(shard, command.versioning, command.lock)
+    blocks.check_new(shard, fresh, at)
+    quotas.check(shard, bucket, key, new.size, old, command.versioning, command.room)
+
+    if fresh:
+        blocks.add(shard, fresh, bucket, key, "")
+    else:
+        objects.share(shard, new)
+    if _is_ruling(command) and record.current is not None:
+        restored = record.loser if command.keep is Keep.LOSER else None
+        ruling = overrule(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
+        if command.keep is Keep.MERGED and has_version(shard.tx, KEEP_EDITS_VERSION):
+            # The result continues the winner's notes, so that edits of the winner in other regions merge into it.
+            notes = record.current.notes
+            if notes == UNEDITED:
+                notes = edit_notes(notes, version_notes.values_of(new.headers, UNLOCKED), record.current.dot)
+            ruling = replace(ruling, notes=notes)
+        _rule(shard, command, ruling, new, at)
+    else:
+        versions.write(shard, bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
+
+
+def _new_object(tx: Tx, command: CloseConflict, lost: objects.Present) -> objects.NewObject:
+    inline, sealing, merged = command.inline, command.sealing, command.merged
+    if command.keep is Keep.LOSER:
+        (inline,) = tx.row("SELECT data FROM inline_data WHERE id = ?", (lost.inline_id,)) or (None,)
+        sealing = lost.sealing
+    facts = merged or lost
+    new = objects.NewObject(
+        size=facts.size,
+        etag=facts.etag,
+        headers=facts.headers,
+        checksum="",
+        part_count=0,
+        sealing=sealing,
+        inline=inline,
+    )
+    if merged is not None:
+        return replace(new, blocks=None if merged.block is None else merged.block.block)
+    return replace(new, checksum=lost.checksum, part_count=lost.part_count, blocks=lost.blocks, manifest=lost.manifest)
+
+
+def _rule(shard: Shard, command: CloseConflict, ruling: Register, new: objects.NewObject, at: At) -> None:
+    bucket, slot = command.bucket, Slot(key=command.key, name=NULL_VERSION)
+    old, found = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    keep_as = 0
+    if command.keep is Keep.LOSER and old is not None and found is not None and not found.marker:
+        keep_as = conflict_records.record(shard, bucket, slot.key, old.register, ruling, found, at)
+    content = Content(size=new.size, etag=new.etag, modified=ruling.dated)
+    slots.refill(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=keep_as)
+    entries.put(shard, bucket, slot, ruling, at, old=old, size=new.size, etag=new.etag)
+
+
+def _remember(tx: Tx, command: CloseConflict, record: ConflictRecord, at: At) -> None:
+    bucket = command.bucket
+    (last,) = tx.row("SELECT number FROM decisions WHERE bucket = ? ORDER BY number DESC LIMIT 1", (bucket,)) or (0,)
+    decided = (command.key.encode(), command.dot, int(command.keep), command.who, at.stamp, command.suffix)
+    regions = (0 if side is None else region_of(origin_of(side)) for side in (record.loser, record.current))
+    tx.run("INSERT INTO decisions VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (bucket, last + 1, *decided, *regions))
+    tx.run("DELETE FROM decisions WHERE bucket = ? AND number <= ?", (bucket, last + 1 - DECISIONS_MAX))

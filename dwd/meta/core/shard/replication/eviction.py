@@ -1,0 +1,58 @@
+"""Applies DropCopies, which removes versions from this region only."""
+
+from __future__ import annotations
+
+from dwd.base.crdt import merkle
+from dwd.base.crdt.clock import lowest_dot
+from dwd.base.crdt.register import Register
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.versions import Versioning, is_displaced
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.replication import conflict_records, entries, slots
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, DropCopies
+from dwd.meta.core.shard.replication.rows import SharedEntry
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At
+
+_OWED = "SELECT 1 FROM debts WHERE bucket = ? AND key = ? AND slot = ?"
+_VERSIONED = "SELECT 1 FROM versions WHERE bucket = ? AND key = ?"
+
+
+def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
+    """Carries out DropCopies."""
+    tx, bucket, dropped = shard.tx, command.bucket, 0
+    for copy in command.copies:
+        shard.require_own(bucket, copy.slot.key.encode())
+    for copy in command.copies[:STEP_ROWS]:
+        key, entry = copy.slot.key.encode(), entries.find(tx, bucket, copy.slot)
+        if entry is None or entry.changed != copy.changed:
+            continue
+        if copy.withdrawn:
+            dropped += _withdraw(shard, bucket, entry, copy.lost_to, at)
+        elif not tx.row(_OWED, (bucket, key, copy.slot.name)):
+            _vacate(shard, bucket, entry, at, keep_as=0, notifies=False)  # the object lives on in other regions
+            entries.uncount(tx, bucket, entry)
+            which = (bucket, merkle.leaf_of(key), key, copy.slot.name)
+            tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", which)
+            dropped += 1
+    return Receipt(index=at.index, stamp=at.stamp, count=dropped)
+
+
+def _withdraw(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at: At) -> bool:
+    """An empty slot would refuse what other regions hold there, if that is older than the collected tombstones."""
+    slot, keep_as = entry.slot, 0
+    if (found := slots.find(shard.tx, bucket, slot)) is not None:
+        if found.lock.protects(stamp_ms(at.stamp)):
+            return False
+        if lost_to and not found.marker and not is_displaced(slot.name):
+            keep_as = conflict_records.record(shard, bucket, slot.key, entry.register, Register(dot=lost_to), found, at)
+    _vacate(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
+    entries.put(shard, bucket, slot, Register(dot=lowest_dot(shard.region_for(bucket)), deleted=True), at, old=entry)
+    return True
+
+
+def _vacate(shard: Shard, bucket: str, entry: SharedEntry, at: At, *, keep_as: int, notifies: bool) -> None:
+    if not entry.register.deleted:
+        versioned = shard.tx.row(_VERSIONED, (bucket, entry.slot.key.encode()))
+        versioning = Versioning.ENABLED if versioned else Versioning.OFF
+        slots.refill(shard, bucket, entry.slot, None, at, versioning=versioning, keep_as=keep_as, notifies=notifies)

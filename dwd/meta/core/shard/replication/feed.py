@@ -1,0 +1,110 @@
+"""Tracks what each region has acknowledged of a bucket: a cursor, and a retry queue (`Debt`) of skipped entries.
+
+Invariants:
+* a region has every entry up to its cursor, except those in its retry queue. One command changes both;
+* every item in the retry queue has an entry;
+* a tombstone is collected only once every region has acknowledged it (causal stability), never by its age alone.
+"""
+
+from __future__ import annotations
+
+from dwd.base.errors import Conflict
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.limits import BLOCK_BYTES
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.replication import entries
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, CollectTombstones, SettleDebts
+from dwd.meta.core.shard.replication.rows import Debt, Slot
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Row, Tx
+
+_DEBT = "bucket = ? AND key = ? AND slot = ? AND region = ?"
+_TOMBSTONES = "FROM entries INDEXED BY entries_deleted WHERE bucket = ?1 AND deleted = 1"
+_IS_OWED = "EXISTS (SELECT 1 FROM debts WHERE bucket = ?1 AND key = entries.key AND slot = entries.slot)"
+
+
+def advance(tx: Tx, command: AdvanceFeed, at: At) -> Receipt:
+    """Carries out AdvanceFeed."""
+    bucket, region = command.bucket, command.region
+    if _cursor(tx, bucket, region) != command.after:
+        raise Conflict("geo.cursor_moved", "another sender has moved the cursor meanwhile")
+    if tx.row("SELECT 1 FROM debts WHERE bucket = ? AND region = ?", (bucket, region)):
+        owed = {(debt.slot.key.encode(), debt.slot.name) for debt in command.owed}
+        passed = tx.rows(
+            "SELECT key, slot FROM entries WHERE bucket = ? AND changed > ? AND changed <= ?",
+            (bucket, command.after, command.until),
+        )
+        for key, name in [slot for slot in passed if slot not in owed]:
+            tx.run(f"DELETE FROM debts WHERE {_DEBT}", (bucket, key, name, region))
+    for debt in command.owed:
+        _owe(tx, bucket, region, debt, not_before=command.after)
+    tx.run("UPDATE feeds SET cursor = ? WHERE bucket = ? AND region = ?", (command.until, bucket, region))
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def settle(tx: Tx, command: SettleDebts, at: At) -> Receipt:
+    """Applies SettleDebts. An item stays in the retry queue if a later change of its slot is now pending."""
+    bucket, region = command.bucket, command.region
+    if _cursor(tx, bucket, region) is not None:
+        for debt in command.paid:
+            which = (bucket, debt.slot.key.encode(), debt.slot.name, region)
+            tx.run(f"DELETE FROM debts WHERE {_DEBT} AND changed <= ?", (*which, debt.changed))
+            tx.run(f"UPDATE debts SET since = max(since, ?) WHERE {_DEBT}", (debt.changed, *which))
+        for debt in command.owed:
+            _owe(tx, bucket, region, debt, not_before=debt.changed)
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Receipt:
+    """Carries out CollectTombstones. Those of a key with open conflicts are renewed: strategies go by what they saw."""
+    tx, bucket = shard.tx, command.bucket
+    gone = [row for row in stable_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
+    for changed, leaf, key, name in gone:
+        contested = tx.row("SELECT 1 FROM displaced WHERE bucket = ? AND key = ?", (bucket, key))
+        if contested and (old := entries.find(tx, bucket, Slot(key=key.decode(), name=name))):
+            entries.put(shard, bucket, old.slot, old.register, at, old=old, source=old.source)
+            continue
+        tx.run("DELETE FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot = ?", (bucket, leaf, key, name))
+        tx.run("UPDATE shares SET horizon = max(horizon, ?) WHERE bucket = ?", (changed, bucket))
+    return Receipt(index=at.index, stamp=at.stamp, count=len(gone))
+
+
+def stable_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
+    """Returns (position, leaf, key, slot) of the oldest tombstones that every region has."""
+    statement = f"SELECT changed, leaf, key, slot {_TOMBSTONES} AND changed <= ?2 AND NOT {_IS_OWED}"
+    return list(reader.rows(f"{statement} ORDER BY changed LIMIT ?3", (bucket, _slowest(reader, bucket), limit)))
+
+
+def has_unsent_deletions(reader: Reader, bucket: str) -> bool:
+    """Returns whether some region has not heard of a deletion that was made here."""
+    statement = f"SELECT 1 {_TOMBSTONES} AND source = 0"
+    if reader.row(f"{statement} AND changed > ?2", (bucket, _slowest(reader, bucket))):
+        return True
+    owing = reader.row("SELECT 1 FROM debts WHERE bucket = ?", (bucket,))
+    return bool(owing and reader.row(f"{statement} AND {_IS_OWED}", (bucket,)))
+
+
+def _owe(tx: Tx, bucket: str, region: RegionId, debt: Debt, *, not_before: Stamp) -> None:
+    entry = entries.find(tx, bucket, debt.slot)
+    if entry is None:
+        return
+    tx.run(
+        "INSERT INTO debts VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12) ON CONFLICT DO UPDATE SET"
+        " changed = ?5, size = ?7, large = ?8, due = ?9, reason = ?10, parked = ?11, forced = max(forced, ?12)"
+        " WHERE changed <= ?5",
+        (
+            *(bucket, debt.slot.key.encode(), debt.slot.name, region),
+            *(debt.changed, max(entry.since, not_before), entry.size, int(entry.size > BLOCK_BYTES)),
+            *(debt.due_unix_ms, debt.reason, int(debt.parked), int(debt.forced)),
+        ),
+    )
+
+
+def _cursor(reader: Reader, bucket: str, region: RegionId) -> Stamp | None:
+    row = reader.row("SELECT cursor FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
+    return None if row is None else Stamp(row[0])
+
+
+def _slowest(reader: Reader, bucket: str) -> int:
+    cursors: list[int] = [row[0] for row in reader.rows("SELECT cursor FROM feeds WHERE bucket = ?", (bucket,))]
+    return min(cursors, default=INTEGER_MAX)

@@ -1,0 +1,67 @@
+"""Selects the versions for regions that replicate only part of a bucket.
+
+Invariant: a region that has a version gets every later version of that key, regardless of the rules. So no stale copy
+remains when a tag is removed or a rule is narrowed. Tombstones go to all regions.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from functools import lru_cache
+
+from dwd.base.crdt.merkle import leaf_of
+from dwd.base.header_format import split_headers
+from dwd.base.ids import RegionId
+from dwd.base.versions import DISPLACED, NULL_VERSION, is_displaced
+from dwd.meta.core.shard.replication import entries, slots
+from dwd.meta.core.shard.replication.queries import EntriesAnswer, FindRelatives
+from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
+from dwd.meta.core.tx import Reader
+
+_DECODED_MAX = 256
+_VERSIONS = (
+    f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND leaf = ? AND key = ?"
+    f" AND slot >= ? AND slot < {DISPLACED} AND deleted = 0 ORDER BY slot"
+)
+
+
+def of_feed(reader: Reader, bucket: str, region: RegionId) -> tuple[str, int]:
+    """Returns a region's filters, and the position up to which earlier ones may have left entries out."""
+    row = reader.row("SELECT filters, sifted FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
+    return ("", 0) if row is None else (row[0], row[1])
+
+
+def fingerprint(filters: str) -> str:
+    """Returns a short name of the filters, which is empty where there are none."""
+    return filters and hashlib.blake2b(filters.encode(), digest_size=8).hexdigest()
+
+
+def leave_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> bool:
+    """Returns whether none of the filters chooses the entry."""
+    if not filters or entry.register.deleted:
+        return False
+    wanted = [tags for prefix, tags in _decoded(filters) if entry.slot.key.startswith(prefix)]
+    found = slots.find(reader, bucket, entry.slot) if wanted and all(wanted) else None
+    has = {} if found is None else split_headers(found.content.headers).more.get("tags", {})
+    return not any(tags.items() <= has.items() for tags in wanted)
+
+
+def rank_of(slot: Slot, dated: int) -> int:
+    """Returns where a version stands among those of its key. A conflict record follows from none of them."""
+    return 0 if is_displaced(slot.name) else dated if slot.name == NULL_VERSION else slot.name
+
+
+def relatives(reader: Reader, query: FindRelatives) -> EntriesAnswer:
+    """Answers FindRelatives."""
+    key = query.key.encode()
+    which = (query.bucket, leaf_of(key), key)
+    rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*which, 0))]
+    for order in ("LIMIT 2", "DESC LIMIT 1"):
+        rows += reader.rows(f"{_VERSIONS} {order}", (*which, query.rank))
+    return EntriesAnswer(entries=tuple(map(entries.entry_of, dict.fromkeys(rows))))
+
+
+@lru_cache(maxsize=_DECODED_MAX)
+def _decoded(filters: str) -> list[tuple[str, dict[str, str]]]:
+    return [(prefix, dict(tags)) for prefix, tags in json.loads(filters)]

@@ -1,0 +1,139 @@
+"""Receives the data of a version from another region.
+
+Large versions are staged block by block, in lists whose ids derive from the version. Any node of any region can
+therefore resume a transfer. An unfinished transfer is collected like any other abandoned list.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from dwd.base.errors import Busy, InvalidArgument
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import blocks, classes, extents, lists, objects, part_checksums
+from dwd.meta.core.shard.commands import PARTS_MAX
+from dwd.meta.core.shard.replication import version_notes
+from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
+from dwd.meta.core.shard.replication.queries import GetArrived
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
+from dwd.meta.core.tx import At, Reader
+
+LEASE_RENEWAL_MS = 3_600_000
+"""The leases of earlier parts are renewed this often, so that a long transfer does not lose them."""
+
+
+def content_needed() -> Busy:
+    """Returns the error for a version that wins, and came without all of its bytes."""
+    return Busy("geo.content_needed", "the bytes of the version are not here yet")
+
+
+def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
+    """Carries out StageRemote."""
+    key, slot = command.key.encode(), Slot(key=command.key, name=command.slot)
+    shard.admit_copy(command.bucket, key, command.bucket_epoch)
+    if not 0 <= command.part < PARTS_MAX:
+        raise InvalidArgument("geo.malformed", f"an object has at most {PARTS_MAX} parts")
+    check_sealing(b"", command.salt)
+    classes.check(shard.tx, command.storage_class)
+    blocks.check_new(shard, (command.block,), at)
+    target = _list_id(command.bucket, slot, command.dot, command.part)
+    if _staged_bytes(shard.tx, target) != command.within:
+        raise Busy("geo.piece_misplaced", "another sender is ahead with this version")
+
+    staged = lists.find_or_new(shard, target, command.bucket, key)
+    lists.append(
+        shard, staged, (command.block,), at, hold=False, salt=command.salt, storage_class=command.storage_class
+    )
+    first = shard.tx.row("SELECT touched FROM lists WHERE list = ?", (_list_id(command.bucket, slot, command.dot, 0),))
+    if first is not None and stamp_ms(at.stamp) - stamp_ms(first[0]) > LEASE_RENEWAL_MS:
+        earlier = [(at.stamp, _list_id(command.bucket, slot, command.dot, part)) for part in range(command.part)]
+        shard.tx.run_many("UPDATE lists SET touched = ? WHERE list = ?", earlier)
+    return Receipt(index=at.index, stamp=at.stamp)
+
+
+def arrived(reader: Reader, query: GetArrived) -> int:
+    """Returns the first byte of the version that is not staged."""
+    offset = 0
+    for part, size in enumerate(query.list_sizes[:PARTS_MAX]):
+        staged = _staged_bytes(reader, _list_id(query.bucket, query.slot, query.dot, part)) or 0
+        offset += staged
+        if staged < size:
+            break
+    return offset
+
+
+def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
+    """Raises Busy geo.content_needed unless all bytes are here, InvalidArgument where they do not fit the content."""
+    check_facts(size=content.size, etag=content.etag, headers=content.headers, checksum=content.checksum)
+    check_sealing(content.sealing)
+    version_notes.check_lock(content.lock)
+    if any("\n" in part.checksum for part in content.parts):  # a manifest keeps them line by line
+        raise InvalidArgument("geo.malformed", "the checksum of a part cannot be read")
+    classes.check(shard.tx, command.storage_class)
+    forms = (content.marker, command.inline is not None, command.block is not None, bool(content.parts))
+    fits = sum(forms) <= 1 and sum(content.list_sizes) == content.size <= OBJECT_BYTES_MAX
+    if content.marker or command.inline is not None:
+        fits = fits and content.size <= (0 if content.marker else INLINE_BYTES_MAX)
+    elif command.block is not None:
+        blocks.check_new(shard, (command.block,), at)
+        fits = fits and command.block.plain_length == content.size
+    if not fits or len(content.parts) > PARTS_MAX:
+        raise InvalidArgument("geo.malformed", "the bytes of a version do not fit what is said of it")
+    if _is_staged(command, content):
+        staged = _lists(command, content)
+        draining = shard.tx.row("SELECT 1 FROM manifests WHERE manifest = ?", (staged[0][0],))
+        if draining or any(_staged_bytes(shard.tx, target) != size for target, size in staged):
+            raise content_needed()
+
+
+def take(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
+    """Attaches the data to the version. `check` must have passed."""
+    if command.block is not None:
+        blocks.add(shard, (command.block,), command.bucket, command.key.encode(), command.storage_class)
+    return objects.NewObject(
+        size=content.size,
+        etag=content.etag,
+        headers=content.headers,
+        checksum=content.checksum,
+        part_count=len(content.parts),
+        sealing=content.sealing,
+        inline=command.inline,
+        blocks=None if command.block is None else extents.encode_whole((command.block,)),
+        manifest=_make_manifest(shard, command, content, at) if _is_staged(command, content) else None,
+    )
+
+
+def _make_manifest(shard: Shard, command: MergeRemote, content: Content, at: At) -> int:
+    staged = _lists(command, content)
+    shard.tx.run_many(  # an empty part has no list yet
+        "INSERT INTO lists VALUES (?, ?, ?, 1, ?, 0, 0, x'') ON CONFLICT DO UPDATE SET held = 1",
+        [(target, command.bucket, command.key.encode(), at.stamp) for target, _ in staged],
+    )
+    numbered = enumerate(staged, start=1 if content.parts else 0)
+    manifest = lists.make_manifest(shard, ((number, target, size) for number, (target, size) in numbered))
+    part_checksums.note(shard.tx, manifest, [part.checksum for part in content.parts])
+    return manifest
+
+
+def _is_staged(command: MergeRemote, content: Content) -> bool:
+    return not content.marker and command.inline is None and command.block is None
+
+
+def _lists(command: MergeRemote, content: Content) -> list[tuple[int, int]]:
+    """Returns the id and the bytes of each list."""
+    slot, dot = Slot(key=command.key, name=command.slot), command.register.dot
+    return [(_list_id(command.bucket, slot, dot, part), size) for part, size in enumerate(content.list_sizes)]
+
+
+def _list_id(bucket: str, slot: Slot, dot: Stamp, part: int) -> int:
+    named = f"{bucket} {slot.name} {dot} {part} {slot.key}".encode()
+    return int.from_bytes(hashlib.blake2b(named, digest_size=8).digest()) >> 1 | 1
+
+
+def _staged_bytes(reader: Reader, target: int) -> int | None:
+    """Returns None for a list that an object holds, or that is being collected."""
+    held, length = reader.row("SELECT held, length FROM lists WHERE list = ?", (target,)) or (0, 0)
+    return None if held else int(length)

@@ -1,0 +1,89 @@
+"""Creates an entry for each local write to a replicated bucket, in the same transaction.
+
+It also reports local writes to the change trackers of running restores.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.crdt.notes import UNEDITED, edit_notes
+from dwd.base.crdt.register import overwrite
+from dwd.base.crdt.resolutions import before_deletion, expire
+from dwd.base.ids import stamp_ms
+from dwd.base.versions import NULL_VERSION, Lock
+from dwd.meta.core.shard.replication import entries, version_notes
+from dwd.meta.core.shard.replication.conflict_commands import LOSER_DELETED_VERSION
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At, has_version
+
+Description = tuple[bytes, Lock]
+"""The headers and the lock of a version."""
+
+
+def dotted(shard: Shard, bucket: str, at: At) -> At:
+    """Returns the time of a new version. In a replicated bucket, its stamp is a dot."""
+    return At(index=at.index, stamp=entries.upcoming_dot(shard, bucket, at)) if shard.region_for(bucket) else at
+
+
+def written(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
+    """Notes a new version or delete marker. `at` comes from `dotted`."""
+    shard.trackers.touch(bucket, key, name)
+    if shard.region_for(bucket):
+        slot = Slot(key=key.decode(), name=name)
+        old = entries.find(shard.tx, bucket, slot)
+        register = overwrite(None if old is None else old.register, at.stamp)
+        entries.put(shard, bucket, slot, register, at, old=old, size=size, etag=etag)
+
+
+def deleted(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired: bool = False) -> None:
+    """Leaves a tombstone of a version. That of one which `expired` ranks right after the version, so that it loses
+    against a younger write of another region.
+    """
+    shard.trackers.touch(bucket, key, name, deleted=True)
+    if shard.region_for(bucket):
+        slot = Slot(key=key.decode(), name=name)
+        old = entries.find(shard.tx, bucket, slot)
+        dot = entries.upcoming_dot(shard, bucket, at)
+        current = None if old is None else old.register
+        if current is not None and name == NULL_VERSION and has_version(shard.tx, LOSER_DELETED_VERSION):
+            current = before_deletion(current)
+        register = expire(current, dot) if expired and current is not None else overwrite(current, dot, deleted=True)
+        entries.put(shard, bucket, slot, register, at, old=old)
+
+
+def edited(
+    shard: Shard,
+    bucket: str,
+    key: bytes,
+    name: int,
+    at: At,
+    *,
+    before: Description,
+    after: Description,
+    repeated: tuple[str, ...] = (),
+) -> None:
+    """Notes what changed about a version. `repeated` notes count as set although they stay the same."""
+    shard.trackers.touch(bucket, key, name)
+    slot = Slot(key=key.decode(), name=name)
+    old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
+    if old is None:
+        return  # no other region has the version: it travels as it is once it is adopted
+    was, now = version_notes.values_of(*before), version_notes.values_of(*after)
+    changes = {note: now.get(note) for note in {*was, *now} if note in repeated or was.get(note) != now.get(note)}
+    if not changes:
+        return
+    notes = old.register.notes
+    if version_notes.RETENTION in changes:
+        changes[version_notes.COMPLIANCE] = version_notes.compliance_left(notes, stamp_ms(at.stamp))
+    if notes == UNEDITED:
+        notes = edit_notes(notes, was, old.register.dot)
+    notes = edit_notes(notes, changes, entries.upcoming_dot(shard, bucket, at))
+    entries.put(shard, bucket, slot, replace(old.register, notes=notes), at, old=old, size=old.size, etag=old.etag)
+
+
+def compliance_until(shard: Shard, bucket: str, key: str, name: int) -> int:
+    """Returns when the compliance retention that any region set on the version ends (Unix ms), or 0."""
+    entry = entries.find(shard.tx, bucket, Slot(key=key, name=name)) if shard.region_for(bucket) else None
+    return 0 if entry is None else version_notes.compliance_until(entry.register.notes)

@@ -1,0 +1,176 @@
+"""Applies MergeRemote, which merges another region's state of a slot with the local state.
+
+Invariants:
+* the result depends only on the two registers, so merges may be repeated and reordered;
+* data that loses against a concurrent write becomes a conflict record. The record has its own slot, and replicates to
+  all regions like any other;
+* only a write that has seen a lock can override it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.crdt.clock import covers, require_in_time
+from dwd.base.crdt.notes import UNEDITED, merge_notes
+from dwd.base.crdt.register import Register, merge
+from dwd.base.crdt.resolutions import missed_edits, origin_of
+from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, displaced_name, is_displaced
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import quotas, versions
+from dwd.meta.core.shard.outbox import pending_events
+from dwd.meta.core.shard.replication import bucket_setup, conflict_records, entries, inbound, slots, version_notes
+from dwd.meta.core.shard.replication.commands import MergeRemote
+from dwd.meta.core.shard.replication.conflict_commands import KEEP_EDITS_VERSION
+from dwd.meta.core.shard.replication.rows import HERE, Content, SharedEntry, Slot
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At, has_version
+
+
+def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
+    """Applies MergeRemote, or raises one of its errors before the first write."""
+    bucket, slot, there = command.bucket, Slot(key=command.key, name=command.slot), command.register
+    horizon = _admit(shard, command, at)
+    old, found = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
+    here = None if old is None else old.register
+    if here is None and found is not None:
+        here = bucket_setup.first_register(shard, bucket, found.stamp)
+    merged = merge(here, there)
+    if here is not None and merged.rank == here.rank:
+        if merged != here and not here.deleted:
+            if version_notes.lock_of(merged.notes) != UNLOCKED:
+                _require_versioning(command)
+            _take_edits(shard, command, merged, old, found, at)
+        return Receipt(index=at.index, stamp=at.stamp, existed=True)
+
+    if here is None and there.deleted and there.dot <= horizon:
+        # It has nothing to delete. Taking it up again would send it round the regions for ever.
+        return Receipt(index=at.index, stamp=at.stamp, existed=True)
+    if here is None and not there.deleted and command.vouched < horizon:
+        raise maybe_deleted()
+    content = None if there.deleted else _checked_content(shard, command, found, at)
+    if here is not None and found is not None and not is_displaced(slot.name):
+        _require_unlocked(found, here, there, at)
+
+    keep_as = 0
+    if here is not None and not is_displaced(slot.name):
+        keep_as = conflict_records.give_way(shard, bucket, slot, here, there, found, at)
+    coming = None if content is None else (content, inbound.take(shard, command, content, at))
+    slots.refill(shard, bucket, slot, coming, at, versioning=command.versioning, keep_as=keep_as)
+    pending_events.hold_replicated(shard, bucket, slot.key.encode(), there.dot)
+    size, etag = (0, "") if content is None else (content.size, content.etag)
+    entries.put(shard, bucket, slot, there, at, old=old, size=size, etag=etag, source=command.source)
+    _pass_edits_on(shard, command, here, at)
+    if there.ruling is not None or is_displaced(slot.name):
+        conflict_records.retract(shard, bucket, slot.key, command.versioning, at)
+    return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as))
+
+
+def maybe_deleted() -> Conflict:
+    """Returns the error for a version that nobody has vouched for since tombstones were collected."""
+    return Conflict(
+        "geo.maybe_deleted",
+        "the version is older than deletions that a region has forgotten, and may be one of them",
+        hint="delete it where it is left, or force it in if it is to exist",
+    )
+
+
+def _admit(shard: Shard, command: MergeRemote, at: At) -> Stamp:
+    """Returns the bucket's horizon, if the command may be merged at all."""
+    shard.admit_copy(command.bucket, command.key.encode(), command.bucket_epoch)
+    row = shard.tx.row("SELECT horizon FROM shares WHERE bucket = ? AND created = ?", (command.bucket, command.created))
+    if row is None:
+        raise entries.not_shared(command.bucket)
+    if command.slot != NULL_VERSION and command.slot <= LATEST:
+        raise InvalidArgument("geo.malformed", f"{command.slot} is no name of a version")
+    if not LATEST < command.register.dated <= command.register.dot:
+        raise InvalidArgument("geo.malformed", f"{command.register.dot} is no dot")
+    version_notes.check(b"" if command.content is None else command.content.headers, command.register.notes)
+    require_in_time(command.register.newest, at.stamp)
+    return Stamp(row[0])
+
+
+def _pass_edits_on(shard: Shard, command: MergeRemote, replaced: Register | None, at: At) -> None:
+    """Merges the edits of a replaced write into its conflict record, and into what a merge hook made of it."""
+    if replaced is None or replaced.notes == UNEDITED or command.slot != NULL_VERSION:
+        return
+    if not has_version(shard.tx, KEEP_EDITS_VERSION):
+        return
+    there, names = command.register, [displaced_name(replaced.dot)]
+    if there.notes != UNEDITED and origin_of(there) == origin_of(replaced) and missed_edits(there, replaced):
+        names.append(NULL_VERSION)
+    for name in names:
+        slot = Slot(key=command.key, name=name)
+        old, found = entries.find(shard.tx, command.bucket, slot), slots.find(shard.tx, command.bucket, slot)
+        if old is None or found is None:
+            continue
+        merged = replace(old.register, notes=merge_notes(old.register.notes, replaced.notes))
+        if merged != old.register:
+            _take_edits(shard, replace(command, slot=name), merged, old, found, at)
+
+
+def _take_edits(
+    shard: Shard,
+    command: MergeRemote,
+    merged: Register,
+    old: SharedEntry | None,
+    found: versions.Version | None,
+    at: At,
+) -> None:
+    if found is None:
+        raise InvariantViolation("an entry names a version that is not there", bucket=command.bucket)
+    slot, held = Slot(key=command.key, name=command.slot), found.content
+    if merged.notes != UNEDITED:
+        lock = version_notes.lock_of(merged.notes)
+        slots.describe(
+            shard, command.bucket, slot, found, version_notes.headers_with(held.headers, merged.notes), lock, at
+        )
+    source = command.source if merged == command.register else HERE
+    entries.put(shard, command.bucket, slot, merged, at, old=old, size=held.size, etag=held.etag, source=source)
+
+
+def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
+    content, key = command.content, command.key.encode()
+    if content is None:
+        raise inbound.content_needed()
+    inbound.check(shard, command, content, at)
+    if is_displaced(command.slot):
+        return content
+    if command.slot not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
+        raise InvalidArgument("geo.malformed", "a version is named by the stamp that it was written at")
+    require_in_time(content.modified, at.stamp)
+    if command.slot != NULL_VERSION or content.marker or content.lock != UNLOCKED:
+        _require_versioning(command)
+    for name in (content.modified, NULL_VERSION):
+        other = versions.find(shard.tx, command.bucket, key, name)
+        if other is not None and other.stamp == content.modified and other.name != command.slot:
+            raise Conflict(
+                "geo.stamp_taken", "another version of the key has the same stamp", hint="delete one of them"
+            )
+    if not content.marker:
+        replaced = None if found is None else found.content
+        quotas.check(shard, command.bucket, key, content.size, replaced, Versioning.OFF, command.room)
+    return content
+
+
+def _require_versioning(command: MergeRemote) -> None:
+    if command.versioning is Versioning.OFF:
+        raise Unavailable("geo.settings_behind", f"the region has not heard yet that {command.bucket} keeps versions")
+
+
+def _require_unlocked(found: versions.Version, here: Register, there: Register, at: At) -> None:
+    """The other region has judged the locks that it knew. Compliance is judged here again: no region can waive it."""
+    now = stamp_ms(at.stamp)
+    locking = [here.dot, *(note.dot for note in here.notes.kept if note.name in version_notes.OF_LOCKS)]
+    known = all(covers(there.vector, dot) for dot in locking)
+    binding = (
+        replace(found.lock, hold=False).protects(now, bypass=True) or version_notes.compliance_until(here.notes) > now
+    )
+    if binding or (found.lock.protects(now) and not known):
+        raise PermissionDenied(
+            "objects.locked",
+            "the version was deleted in one region and is locked in another",
+            hint="it goes there too once its retention and legal hold are over",
+        )

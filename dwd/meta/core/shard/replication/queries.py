@@ -1,0 +1,194 @@
+"""The queries about replicated buckets. Each is addressed to a shard's group, whose version must have the tables."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.ids import RegionId, Stamp
+from dwd.meta.core.query import Query
+from dwd.meta.core.shard.replication.anti_entropy_queries import SurveyQuery
+from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
+from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, SharedEntry, Slot
+
+PARCEL_BLOCKS_MAX = 16
+KEY_PAGE_MAX = 64
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharesAnswer:
+    shares: tuple[Share, ...]
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListShares(Query[SharesAnswer]):
+    """Asks for a page of shared buckets by name, or for `bucket` alone."""
+
+    after: str = ""
+    bucket: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeedAnswer:
+    parcels: tuple[Parcel, ...]
+    until: Stamp
+    """The position up to which the page is complete."""
+    sifted: int = 0
+    """The position up to which earlier rules may have left entries out."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeedPage(Query[FeedAnswer]):
+    """Asks for entries that changed after a position, but for those that `region` sent. What was made here and has no
+    blocks comes with its content.
+    """
+
+    bucket: str
+    region: RegionId
+    after: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DebtsAnswer:
+    """Items of the retry queue, each with its current entry at the same index."""
+
+    debts: tuple[Debt, ...]
+    entries: tuple[SharedEntry, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DueDebts(Query[DebtsAnswer]):
+    """Asks for the items of a region's retry queue that have been due longest."""
+
+    bucket: str
+    region: RegionId
+    large: bool
+    now_unix_ms: int
+    limit: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EntriesAnswer:
+    entries: tuple[SharedEntry, ...]
+    horizon: int = 0
+    """For FindEntries, the position of the newest tombstone that the shard has collected of the bucket."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindEntries(Query[EntriesAnswer]):
+    """Asks for the entries of those slots that have one."""
+
+    bucket: str
+    slots: tuple[Slot, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindRelatives(Query[EntriesAnswer]):
+    """Asks for living versions of a key: the null version, the oldest, two from `rank` on, and the newest."""
+
+    bucket: str
+    key: str
+    rank: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyStateAnswer:
+    ready: bool
+    """The shard shares the bucket under that identity, and each of its versions has an entry."""
+    floor: int = 0
+    entries: tuple[SharedEntry, ...] = ()
+    next_floor: int = 0
+    """Where the next page begins; 0 on the last."""
+    horizon: int = 0
+    """The position of the newest tombstone of the bucket that the shard has collected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetKeyState(Query[KeyStateAnswer]):
+    """Asks for entries of a key: the null version, `version`, and a page of those named `floor` or higher. A floor of 0
+    stands for the newest version that is not deleted. Conflict records are left out.
+    """
+
+    bucket: str
+    identity: int
+    key: str
+    version: int
+    floor: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeliveryAnswer:
+    dot: int = 0
+    """`Register.dated`; 0 where the slot has no entry."""
+    reached: tuple[RegionId, ...] = ()
+    refused: tuple[RegionId, ...] = ()
+    left_out: tuple[RegionId, ...] = ()
+    """No rule chooses the version for these."""
+    filters: tuple[str, ...] = ()
+    """The fingerprints of the filters that the feeds go by, in the order of their regions."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetDelivery(Query[DeliveryAnswer]):
+    """Asks which regions have acknowledged what a slot holds, and which have refused it."""
+
+    bucket: str
+    slot: Slot
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ParcelAnswer:
+    parcel: Parcel | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetParcel(Query[ParcelAnswer]):
+    """Asks for an entry with its content, and up to PARCEL_BLOCKS_MAX blocks from byte `offset` on."""
+
+    bucket: str
+    slot: Slot
+    offset: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ArrivedAnswer:
+    offset: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetArrived(Query[ArrivedAnswer]):
+    """Asks up to which byte a version from another region is staged without a gap."""
+
+    bucket: str
+    slot: Slot
+    dot: Stamp
+    list_sizes: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BacklogsAnswer:
+    backlogs: tuple[Backlog, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetBacklogs(Query[BacklogsAnswer]):
+    """Asks what each region lacks of a bucket. Regions that lack nothing are left out."""
+
+    bucket: str
+    without_parked: bool = False
+
+
+SharedQuery = (
+    ListShares
+    | FeedPage
+    | DueDebts
+    | FindEntries
+    | FindRelatives
+    | GetKeyState
+    | GetDelivery
+    | GetParcel
+    | GetArrived
+    | GetBacklogs
+    | SurveyQuery
+    | ConflictQuery
+)

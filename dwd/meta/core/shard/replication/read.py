@@ -1,0 +1,239 @@
+"""Answers queries about replicated buckets."""
+
+from __future__ import annotations
+
+from typing import assert_never
+
+from dwd.base.errors import InvariantViolation, Unavailable
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.limits import INLINE_BYTES_MAX
+from dwd.base.versions import is_draft
+from dwd.meta.core.shard import read_objects
+from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetObject
+from dwd.meta.core.shard.replication import (
+    anti_entropy,
+    entries,
+    feed,
+    filters,
+    inbound,
+    queries,
+    read_conflicts,
+    read_key,
+    schema,
+)
+from dwd.meta.core.shard.replication.anti_entropy_queries import SurveyQuery
+from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
+from dwd.meta.core.shard.replication.rows import (
+    HERE,
+    Backlog,
+    Content,
+    ContentPart,
+    Debt,
+    Feed,
+    Parcel,
+    Share,
+    SharedEntry,
+    Slot,
+)
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.strong import drafts
+from dwd.meta.core.tx import Reader, Row
+
+_FEED = f"SELECT {entries.COLUMNS} FROM entries WHERE bucket = ? AND changed > ? AND {{own}} ORDER BY changed LIMIT ?"
+_SHARES = "SELECT bucket, created, identity, own, head, walk_key IS NOT NULL FROM shares"
+_FEEDS = """
+SELECT region, cursor, filters,
+    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 0 AND {own}),
+    (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 1 AND {own})
+FROM feeds WHERE bucket = ?1 ORDER BY region
+"""
+_BACKLOG = """
+SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM (
+    SELECT size, max(since, ?3) AS since, 0 AS parked, changed FROM entries
+        WHERE bucket = ?1 AND changed > ?3 AND (source != ?2 OR changed <= ?5) AND {own}
+    UNION ALL SELECT size, since, parked, changed FROM debts
+        WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
+)
+"""
+
+
+def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
+    """Raises Unavailable while the shard's active version has no tables for shared buckets."""
+    if not schema.are_kept(reader):
+        raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
+    if isinstance(query, SurveyQuery):
+        return anti_entropy.answer(reader, query)
+    if isinstance(query, ConflictQuery):
+        return read_conflicts.answer(reader, query)
+    match query:
+        case queries.FindEntries():
+            found = (_entry(reader, query.bucket, slot) for slot in query.slots)
+            (horizon,) = reader.row("SELECT horizon FROM shares WHERE bucket = ?", (query.bucket,)) or (0,)
+            return queries.EntriesAnswer(entries=tuple(filter(None, found)), horizon=horizon)
+        case queries.FindRelatives():
+            return filters.relatives(reader, query)
+        case queries.GetKeyState():
+            return read_key.key_state(reader, query)
+        case queries.GetDelivery():
+            return read_key.delivery(reader, query)
+        case queries.GetParcel():
+            entry = _entry(reader, query.bucket, query.slot)
+            parcel = None if entry is None else _parcel(reader, query.bucket, entry, query.offset)
+            return queries.ParcelAnswer(parcel=parcel)
+        case queries.FeedPage():
+            return _feed_page(reader, query)
+        case queries.ListShares():
+            return _shares(reader, query)
+        case queries.DueDebts():
+            return _due_debts(reader, query)
+        case queries.GetArrived():
+            return queries.ArrivedAnswer(offset=inbound.arrived(reader, query))
+        case queries.GetBacklogs():
+            return _backlogs(reader, query.bucket, without_parked=query.without_parked)
+        case _:
+            assert_never(query)
+
+
+def _entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
+    return (drafts.as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
+
+
+def _shares(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
+    which = "bucket = ?" if query.bucket else "bucket > ?"
+    statement = f"{_SHARES} WHERE {which} ORDER BY bucket LIMIT ?"
+    rows = list(reader.rows(statement, (query.bucket or query.after, QUERY_PAGE_MAX)))
+    return queries.SharesAnswer(shares=tuple(_share(reader, row) for row in rows), more=len(rows) == QUERY_PAGE_MAX)
+
+
+def _share(reader: Reader, row: Row) -> Share:
+    bucket, created, identity, own, head, adopting = row
+    stable = feed.stable_tombstones(reader, bucket, 1)
+    return Share(
+        bucket=bucket,
+        created=created,
+        identity=identity,
+        own=own,
+        head=head,
+        adopting=bool(adopting),
+        collectable=Stamp(stable[0][0] if stable else 0),
+        feeds=tuple(
+            Feed(
+                region=region,
+                cursor=cursor,
+                small_due_unix_ms=small,
+                large_due_unix_ms=large,
+                filters=filters.fingerprint(rules),
+            )
+            for region, cursor, rules, small, large in reader.rows(
+                _FEEDS.format(own=bounds.own_rows(reader)), (bucket,)
+            )
+        ),
+    )
+
+
+def _feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnswer:
+    (until,) = reader.row("SELECT head FROM shares WHERE bucket = ?", (query.bucket,)) or (query.after,)
+    parcels: list[Parcel] = []
+    weight = 0
+    rules, sifted = filters.of_feed(reader, query.bucket, query.region)
+    rows = reader.rows(_FEED.format(own=bounds.own_rows(reader)), (query.bucket, query.after, STEP_ROWS + 1))
+    page = [entries.entry_of(row) for row in rows]
+    for count, entry in enumerate(page, start=1):
+        if entry.source != query.region or entry.changed <= sifted:
+            if filters.leave_out(reader, query.bucket, rules, entry):
+                parcels.append(Parcel(entry=entry, left_out=True))
+            else:
+                parcels.append(_light_parcel(reader, query.bucket, entry))
+            weight += parcels[-1].weight
+        if count >= STEP_ROWS or weight > PAGE_BYTES_MAX:
+            # Entries of two shards that were merged may share a position. Then the next page begins with both.
+            shares_position = count < len(page) and page[count].changed == entry.changed
+            if shares_position and page[0].changed == entry.changed:
+                continue
+            until = entry.changed - shares_position
+            break
+    return queries.FeedAnswer(parcels=tuple(parcels), until=until, sifted=sifted)
+
+
+def _light_parcel(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
+    if entry.source == HERE and entry.size <= INLINE_BYTES_MAX:
+        parcel = _parcel(reader, bucket, entry, 0)
+        if not parcel.blocks:
+            return parcel
+    return Parcel(entry=entry)
+
+
+def _parcel(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
+    if entry.register.deleted:
+        return Parcel(entry=entry)
+    slot, limit = entry.slot, queries.PARCEL_BLOCKS_MAX
+    got = read_objects.get(
+        reader, GetObject(bucket=bucket, key=slot.key, version=slot.name, offset=offset, limit=limit)
+    )
+    row = got.object
+    if row is None:
+        raise InvariantViolation("an entry names a version that is not there", bucket=bucket)
+    return Parcel(entry=entry, content=content_of(reader, row), inline=got.inline, blocks=got.blocks)
+
+
+def content_of(reader: Reader, row: ObjectRow) -> Content:
+    """Returns what a row says, with the parts of its manifest."""
+    parts = read_objects.sized_parts(reader, row.manifest) if row.part_count else []
+    return Content(
+        size=row.size,
+        etag=row.etag,
+        modified=row.modified,
+        headers=row.headers,
+        checksum=row.checksum,
+        marker=row.marker,
+        lock=row.lock,
+        parts=tuple(ContentPart(size=size, checksum=checksum) for size, checksum in parts),
+        sealing=row.sealing,
+    )
+
+
+def _due_debts(reader: Reader, query: queries.DueDebts) -> queries.DebtsAnswer:
+    rows = reader.rows(
+        "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
+        f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows(reader)}"
+        " ORDER BY due LIMIT ?",
+        (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.page_limit(query.limit)),
+    )
+    debts = tuple(
+        Debt(
+            slot=Slot(key=key.decode(), name=name),
+            changed=changed,
+            due_unix_ms=due,
+            reason=reason,
+            parked=bool(parked),
+            forced=bool(forced),
+        )
+        for key, name, changed, due, reason, parked, forced in rows
+    )
+    found = [(debt, entry) for debt in debts if (entry := entries.find(reader, query.bucket, debt.slot))]
+    return queries.DebtsAnswer(debts=tuple(debt for debt, _ in found), entries=tuple(entry for _, entry in found))
+
+
+def _backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
+    feeds = list(reader.rows("SELECT region, cursor, sifted FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
+    backlog = _BACKLOG.format(own=bounds.own_rows(reader))
+    return queries.BacklogsAnswer(
+        backlogs=tuple(
+            Backlog(
+                bucket=bucket,
+                region=RegionId(region),
+                operations=count,
+                bytes=size,
+                oldest=oldest,
+                parked=parked,
+                newest=newest,
+            )
+            for region, cursor, sifted in feeds
+            for count, size, oldest, parked, newest in reader.rows(
+                backlog, (bucket, region, cursor, int(without_parked), sifted)
+            )
+            if count
+        )
+    )

@@ -1,0 +1,138 @@
+"""The row types of replicated buckets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from dwd.base.crdt.register import Register
+from dwd.base.ids import RegionId, Stamp
+from dwd.base.versions import UNLOCKED, Lock
+from dwd.meta.core.shard.rows import PlacedBlock
+
+HERE = RegionId(0)
+"""The source of an entry that no other region sent."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Slot:
+    """One version of a key. `name` is NULL_VERSION, a stamp, or that of a conflict record (`dwd.base.versions`)."""
+
+    key: str
+    name: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharedEntry:
+    """The current state of a slot, and its position in the feed."""
+
+    slot: Slot
+    register: Register
+    size: int
+    etag: str
+    changed: Stamp
+    since: Stamp
+    source: RegionId
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContentPart:
+    """One part of a multipart object."""
+
+    size: int
+    checksum: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Content:
+    """All that a region needs of a version besides its bytes."""
+
+    size: int
+    etag: str
+    modified: Stamp
+    headers: bytes = b""
+    checksum: str = ""
+    marker: bool = False
+    lock: Lock = UNLOCKED
+    parts: tuple[ContentPart, ...] = ()
+    sealing: bytes = field(default=b"", repr=False)
+
+    @property
+    def list_sizes(self) -> tuple[int, ...]:
+        """The bytes of each block list: one a part, or one for all."""
+        return tuple(part.size for part in self.parts) or (self.size,)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Parcel:
+    """An entry with as much of its version as was asked for, all read in one transaction."""
+
+    entry: SharedEntry
+    content: Content | None = None
+    inline: bytes | None = field(default=None, repr=False)
+    blocks: tuple[PlacedBlock, ...] = ()
+    left_out: bool = False
+    """No rule chooses it for the region. It is offered without content, in case the region holds the key."""
+
+    @property
+    def weight(self) -> int:
+        """The total size of its variable-length fields, in bytes."""
+        notes = sum(len(note.name.encode()) + len(note.value.encode()) for note in self.entry.register.notes.kept)
+        headers = 0 if self.content is None else len(self.content.headers)
+        return len(self.entry.slot.key.encode()) + notes + headers + len(self.inline or b"")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Debt:
+    """An item of the retry queue: an entry that a region still lacks although the cursor has passed it."""
+
+    slot: Slot
+    changed: Stamp
+    due_unix_ms: int = 0
+    reason: str = ""
+    parked: bool = False
+    """The region refused it: it is a dead letter."""
+    forced: bool = False
+    """An operator wants it taken even though the region may have deleted it long ago."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feed:
+    """One region's progress in replicating a bucket. The times are those of the next retries, or None."""
+
+    region: RegionId
+    cursor: Stamp
+    small_due_unix_ms: int | None
+    large_due_unix_ms: int | None
+    filters: str = ""
+    """The fingerprint of the filters that it goes by."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Share:
+    """The replication state of a bucket in one shard."""
+
+    bucket: str
+    created: Stamp
+    identity: int
+    own: RegionId
+    """0 while the bucket is being forgotten."""
+    head: Stamp
+    adopting: bool
+    """Some objects from before it was shared have no entries yet."""
+    collectable: Stamp
+    """The position of the oldest tombstone that every region has acknowledged; 0 where there is none."""
+    feeds: tuple[Feed, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backlog:
+    """What a region lacks of a bucket. `oldest` is the time of the first such change; `parked` are dead letters."""
+
+    bucket: str
+    region: RegionId
+    operations: int
+    bytes: int
+    oldest: Stamp
+    parked: int = 0
+    newest: Stamp = Stamp(0)  # noqa: RUF009 - a number
+    """The time of the last such change; 0: not known."""

@@ -1,0 +1,121 @@
+"""Updates the rows of a slot during a merge, which may insert a version anywhere among those of its key.
+
+This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `show_latest`.
+Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
+"""
+
+from __future__ import annotations
+
+from dwd.base.notifications import Event
+from dwd.base.sql_text import placeholders
+from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_displaced
+from dwd.meta.core.shard import objects, versions
+from dwd.meta.core.shard.outbox.rows import ObjectChange, creation
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At, Reader, Value
+
+_ONE = "WHERE bucket = ? AND key = ? AND stamp = ?"
+_ROW = f"(bucket, key, stamp, is_null, marker, changed, {versions.CONTENT}, lock_mode, lock_until, held)"
+
+
+def find(reader: Reader, bucket: str, slot: Slot) -> versions.Version | None:
+    """Returns the version in a slot."""
+    return versions.find(reader, bucket, slot.key.encode(), slot.name)
+
+
+def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects.NewObject, at: At) -> None:
+    """Puts a version into an empty slot of a bucket that keeps versions, or a conflict record."""
+    displaced = is_displaced(slot.name)
+    inline_id, inline_bytes = (None, -1) if new.inline is None else (new.inline_id or at.index, len(new.inline))
+    if new.inline is not None:
+        shard.tx.run("INSERT INTO inline_data VALUES (?, ?)", (inline_id, new.inline))
+    row: tuple[Value, ...] = (
+        *(bucket, slot.key.encode(), slot.name if displaced else content.modified),
+        *(int(slot.name == NULL_VERSION), int(content.marker), at.index),
+        *(new.size, new.etag, new.headers, new.checksum, new.part_count),
+        *(inline_id, new.blocks, new.manifest, inline_bytes, new.sealing),
+        *(content.lock.mode, content.lock.until_unix_ms, int(content.lock.hold)),
+    )
+    shard.tx.run(f"INSERT INTO {versions.table_of(slot.name)} {_ROW} VALUES ({placeholders(len(row))})", row)
+    shard.history.touch(bucket, slot.key.encode(), slot.name)
+    if not displaced:
+        shard.use(bucket, objects=1, size=new.size)
+
+
+def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
+    """Empties a slot. The bytes go to the collector, or to the conflict record of the name `keep_as`."""
+    key = slot.key.encode()
+    table = versions.table_of(slot.name)
+    source = f"{table} {_ONE}" if found.stored else "objects WHERE bucket = ? AND key = ? AND modified = ?"
+    if keep_as:
+        shard.history.touch(bucket, key, found.name)
+        shard.history.touch(bucket, key, keep_as)
+        shard.tx.run(
+            f"INSERT INTO displaced {_ROW} SELECT bucket, key, ?, 0, 0, ?, {versions.CONTENT}, 0, 0, 0 FROM {source}",
+            (keep_as, at.index, bucket, key, found.stamp),
+        )
+    else:
+        objects.release(shard, bucket, key, found.name, found.content, at)
+    shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))
+    if not is_displaced(slot.name):
+        shard.use(bucket, objects=-1, size=-found.content.size)
+
+
+def describe(
+    shard: Shard, bucket: str, slot: Slot, found: versions.Version, headers: bytes, lock: Lock, at: At
+) -> None:
+    """Gives a version other headers and another lock. Conflict records have no lock."""
+    key = slot.key.encode()
+    shard.trackers.touch(bucket, key, slot.name)
+    if is_displaced(slot.name):
+        shard.history.touch(bucket, key, slot.name)
+        shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))
+        return
+    versions.set_headers(shard, bucket, key, found, headers, at)
+    if lock != found.lock:
+        versions.set_lock(shard, bucket, key, found, lock, at)
+
+
+def refill(
+    shard: Shard,
+    bucket: str,
+    slot: Slot,
+    coming: tuple[Content, objects.NewObject] | None,
+    at: At,
+    *,
+    versioning: Versioning,
+    keep_as: int,
+    notifies: bool = True,
+) -> None:
+    """Changes the rows of the slot, and with them what clients see of the key. That is an event if it `notifies`."""
+    key = slot.key.encode()
+    shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
+    visible = not is_displaced(slot.name)
+    versioned = visible and versioning is not Versioning.OFF
+    if versioned:
+        versions.keep_current(shard, bucket, key)
+    found = find(shard.tx, bucket, slot)
+    if found is not None:
+        vacate(shard, bucket, slot, found, at, keep_as=keep_as)
+    if coming is not None:
+        content, new = coming
+        if versioned or not visible:
+            insert(shard, bucket, slot, content, new, at)
+        else:
+            objects.write(shard, bucket, key, new, None, At(index=at.index, stamp=content.modified))
+    elif found is not None and not found.stored:
+        objects.remove_row(shard, bucket, key, at)
+    if versioned:
+        versions.show_latest(shard, bucket, key, at)
+    if notifies and visible and (coming or found) and shard.outbox.watches(bucket):
+        shard.outbox.add(bucket, key, _change(slot.name if versioned else CURRENT, coming))
+
+
+def _change(version: int, coming: tuple[Content, objects.NewObject] | None) -> ObjectChange:
+    if coming is None:
+        return ObjectChange(Event.DELETED, version)
+    content, new = coming
+    return (
+        ObjectChange(Event.MARKED, version) if content.marker else creation(version, new.size, new.etag, new.part_count)
+    )

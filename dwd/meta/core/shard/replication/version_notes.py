@@ -1,0 +1,87 @@
+"""Represents a version's tags, access and lock as notes (`dwd.base.crdt.notes`). Concurrent edits resolve as follows.
+
+    tag:NAME    the latest value
+    access      the latest value
+    retention   "MODE UNTIL": the one that ends last is shown; a compliance retention still applies until it ends
+    compliance  "2 UNTIL": such a compliance retention, after the longer governance retention was edited
+    hold        on, while any edit that set it remains
+
+The storage class is not a note: each region moves its own copy according to the bucket's lifecycle rules.
+"""
+
+from __future__ import annotations
+
+import re
+
+from dwd.base.crdt.notes import Notes
+from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
+from dwd.base.header_format import join_headers, split_headers
+from dwd.base.versions import Lock, LockMode
+
+TAG, ACCESS, RETENTION, HOLD = "tag:", "access", "retention", "hold"
+COMPLIANCE = "compliance"
+_DATED = (RETENTION, COMPLIANCE)
+OF_LOCKS = (RETENTION, HOLD)
+_RETENTION = re.compile(r"[12] [1-9][0-9]{0,17}")
+
+
+def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
+    """Converts headers and a lock to notes."""
+    more = split_headers(headers).more
+    values = {TAG + name: value for name, value in more.get("tags", {}).items()}
+    if ACCESS in more:
+        values[ACCESS] = more[ACCESS]
+    if lock.mode is not LockMode.NONE:
+        values[RETENTION] = f"{lock.mode.value} {lock.until_unix_ms}"
+    if lock.hold:
+        values[HOLD] = "on"
+    return values
+
+
+def headers_with(headers: bytes, notes: Notes) -> bytes:
+    """Returns the headers with the tags and the access that the notes say."""
+    latest = {note.name: note.value for note in notes.kept}
+    tags = {name.removeprefix(TAG): value for name, value in latest.items() if name.startswith(TAG)}
+    parts = split_headers(headers)
+    return join_headers(parts._replace(more={**parts.more, "tags": tags, ACCESS: latest.get(ACCESS)}))
+
+
+def lock_of(notes: Notes) -> Lock:
+    """Returns the retention that ends last, and the legal hold."""
+    until_unix_ms, mode = max(_retentions(notes), default=(0, LockMode.NONE))
+    return Lock(mode=mode, until_unix_ms=until_unix_ms, hold=any(note.name == HOLD for note in notes.kept))
+
+
+def compliance_until(notes: Notes) -> int:
+    """Returns the Unix ms until which nobody may delete the version, even where `lock_of` shows governance."""
+    return max((until for until, mode in _retentions(notes) if mode is LockMode.COMPLIANCE), default=0)
+
+
+def compliance_left(notes: Notes, now_unix_ms: int) -> str | None:
+    """Returns the note that carries a running compliance past an edit of the retention."""
+    until_unix_ms = compliance_until(notes)
+    return f"{LockMode.COMPLIANCE.value} {until_unix_ms}" if until_unix_ms > now_unix_ms else None
+
+
+def check_lock(lock: Lock) -> None:
+    """Raises InvalidArgument for a lock whose note other regions would refuse."""
+    retention = (lock.mode.value, lock.until_unix_ms)
+    if any(retention) and not _RETENTION.fullmatch(" ".join(map(str, retention))):
+        raise InvalidArgument("geo.malformed", "the lock of a version cannot be read")
+
+
+def check(headers: bytes, notes: Notes) -> None:
+    """Raises InvalidArgument if another region sent headers or notes that this module cannot parse."""
+    try:
+        values = values_of(headers, Lock())
+        join_headers(split_headers(headers))
+    except (Corrupt, VersionRefused, AttributeError, UnicodeError, RecursionError) as error:
+        raise InvalidArgument("geo.malformed", "the headers of a version cannot be read") from error
+    texts = all(isinstance(value, str) for value in values.values())
+    if not texts or any(note.name in _DATED and not _RETENTION.fullmatch(note.value) for note in notes.kept):
+        raise InvalidArgument("geo.malformed", "the tags or the lock of a version cannot be read")
+
+
+def _retentions(notes: Notes) -> list[tuple[int, LockMode]]:
+    told = (note.value.split() for note in notes.kept if note.name in _DATED)
+    return [(int(until), LockMode(int(mode))) for mode, until in told]

@@ -1,0 +1,50 @@
+"""Merges the changelogs and backup holds of two shards into their child.
+
+The left parent is `main`, the right one `other`. All rows that own data are kept, because each counts as a reference.
+A hold gets the sum of both parents' limits, because it gets both backlogs.
+Hazard: a hold continues from the later `since`. So no shard may trim it beyond what has been backed up of all shards.
+"""
+
+from __future__ import annotations
+
+from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX
+from dwd.meta.core.shard.resharding.bounds import INSIDE, Bounds
+from dwd.meta.core.tx import Tx
+
+TABLES = ("holds", "history")
+
+_SIDES = ("main", "other")
+_JOIN = """
+INSERT INTO main.history
+SELECT hold, stamp, number + ?, weight, bucket, key, version, versioned, modified, marker, lock_mode, lock_until, held,
+    size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest
+FROM other.history
+"""
+_HOLD = """
+INSERT OR REPLACE INTO main.holds
+VALUES (?1, ?2, ?3, ?4, (SELECT coalesce(sum(weight), 0) FROM main.history WHERE hold = ?1), ?5, ?6)
+"""
+
+
+def absorb(tx: Tx, left: Bounds, right: Bounds) -> None:
+    """Writes the child's rows of TABLES into `main`. A hold breaks if a parent with keys of its scope lacks changes."""
+    parents = dict(zip(_SIDES, (left, right), strict=True))
+    for side in _SIDES:  # what a split has left of a sibling's changes
+        tx.run(f"DELETE FROM {side}.history WHERE bucket IS NOT NULL AND NOT ({INSIDE})", parents[side].as_columns())
+    tx.run(_JOIN, tx.row("SELECT coalesce(max(number), 0) FROM main.history") or ())
+    for (hold,) in list(tx.rows("SELECT hold FROM main.holds UNION SELECT hold FROM other.holds")):
+        rows = {
+            side: row
+            for side in _SIDES
+            if (
+                row := tx.row(
+                    f"SELECT bucket, prefix, bytes_max, since, broken FROM {side}.holds WHERE hold = ?", (hold,)
+                )
+            )
+        }
+        buckets, prefixes, limits, since, _ = zip(*rows.values(), strict=True)
+        needed = [side for side in _SIDES if not buckets[0] or parents[side].meets(buckets[0])] or list(rows)
+        broken = len(set(zip(buckets, prefixes, strict=True))) > 1 or any(
+            side not in rows or rows[side][-1] for side in needed
+        )
+        tx.run(_HOLD, (hold, buckets[0], prefixes[0], min(sum(limits), HELD_BYTES_MAX), max(since), int(broken)))

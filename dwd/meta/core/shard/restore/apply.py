@@ -1,0 +1,174 @@
+"""Carries out the commands of a restore.
+
+Invariants:
+* a version that others wrote, edited or deleted since the tracker opened stays as they left it;
+* a bucket that keeps versions loses none, so no lock is ever broken;
+* a repair leaves id, time, ETag, headers and lock as they are;
+* rows change through the functions that other writes use, so regions and backups learn of them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import compress
+from typing import assert_never
+
+from dwd.base.crdt.notes import UNEDITED
+from dwd.base.crdt.register import Register
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.ids import Stamp
+from dwd.base.strong_buckets import not_offered
+from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
+from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.core.shard.replication import inbound, local_writes, slots, version_notes
+from dwd.meta.core.shard.replication.commands import MergeRemote
+from dwd.meta.core.shard.replication.read import content_of
+from dwd.meta.core.shard.replication.rows import HERE
+from dwd.meta.core.shard.restore import trackers
+from dwd.meta.core.shard.restore.commands import (
+    NO_TRACKER,
+    PLACEMENTS_MAX,
+    CloseVigil,
+    OpenVigil,
+    PlaceVersions,
+    PlacingCommand,
+    StageSaved,
+    VersionPlacement,
+    staging_dot,
+)
+from dwd.meta.core.shard.restore.read import occupant
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.tx import At
+
+
+def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
+    """Applies the command, or raises DwError before the first write."""
+    match command:
+        case OpenVigil():
+            shard.trackers.open(command.job, command.bucket, command.prefix, at.index)
+            return Receipt(index=at.index, stamp=at.stamp)
+        case CloseVigil():
+            shard.trackers.close((command.job,))
+            return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.forget())
+        case StageSaved():
+            _admit(shard, command.job, command.piece.bucket)
+            return inbound.stage(shard, command.piece, at)
+        case PlaceVersions():
+            _admit(shard, command.job, command.bucket)
+            return _place_all(shard, command, at)
+        case _:
+            assert_never(command)
+
+
+def _admit(shard: Shard, job: int, bucket: str) -> None:
+    if not trackers.since(shard.tx, job):
+        raise Conflict(NO_TRACKER, "the restore has ended in this shard", hint="start it again")
+    if bucket in shard.named_by_pacts():
+        raise not_offered(bucket, "restoring into it")
+
+
+def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
+    placements = command.placements
+    if len(placements) > PLACEMENTS_MAX:
+        raise InvalidArgument("restore.malformed", f"at most {PLACEMENTS_MAX} versions are placed at a time")
+    blocks.check_new(shard, [one.block for one in placements if one.block is not None], at)
+    for one in placements:
+        _check(shard, command, one, at)
+    due = [_is_due(shard, command, one) for one in placements]
+    for one in compress(placements, due):
+        inbound.check(shard, _arriving(command, one), one.content, at)
+
+    count, shard.trackers.placing = 0, command.job
+    changed: set[str] = set()
+    try:
+        for number, one in enumerate(placements):
+            key = one.slot.key
+            if due[number] and (key not in changed or (not one.over and _is_due(shard, command, one))):
+                _place(shard, command, one, -(at.index * PLACEMENTS_MAX + number), at)
+                changed.add(key)
+                count += 1
+            elif one.block is not None:
+                blocks.add(shard, (one.block,), command.bucket, key.encode(), one.storage_class)
+                references.release(shard, one.block.block, at)
+    finally:
+        shard.trackers.placing = 0
+    return Receipt(index=at.index, stamp=at.stamp, count=count)
+
+
+def _check(shard: Shard, command: PlaceVersions, one: VersionPlacement, at: At) -> None:
+    content = one.content
+    shard.admit(command.bucket, one.slot.key.encode(), command.bucket_epoch)
+    version_notes.check(content.headers, UNEDITED)
+    if one.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
+        raise InvalidArgument("restore.malformed", "a version is named by the stamp that it was written at")
+    if one.repairs and (one.over or content.marker):
+        raise InvalidArgument("restore.malformed", "a repair changes only the bytes of a version")
+    plain = one.slot.name == NULL_VERSION and not content.marker and content.lock == UNLOCKED
+    if command.versioning is Versioning.OFF and not plain:
+        raise InvalidArgument("restore.needs_versioning", f"bucket {command.bucket} keeps no versions")
+    if max(content.modified, one.over) >= local_writes.dotted(shard, command.bucket, at).stamp:
+        raise Unavailable(
+            "restore.clock_behind",
+            "a saved version is younger than this cluster's time, and would hide what clients write",
+            hint="set the clocks of the nodes",
+        )
+
+
+def _is_due(shard: Shard, command: PlaceVersions, one: VersionPlacement) -> bool:
+    bucket, key = command.bucket, one.slot.key.encode()
+    if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if one.over else one.slot.name):
+        return False
+    if one.repairs:
+        row = read_objects.head(shard.tx, HeadObject(bucket=bucket, key=one.slot.key, version=one.slot.name)).object
+        return row is not None and replace(content_of(shard.tx, row), sealing=one.content.sealing) == one.content
+    if not one.over:
+        return occupant(shard.tx, bucket, one.slot, one.content.modified) is None
+    latest = versions.find(shard.tx, bucket, key, LATEST)
+    return latest is not None and latest.stamp == one.over
+
+
+def _place(shard: Shard, command: PlaceVersions, one: VersionPlacement, inline_id: int, at: At) -> None:
+    bucket, key, content = command.bucket, one.slot.key.encode(), one.content
+    new = replace(inbound.take(shard, _arriving(command, one), content, at), inline_id=inline_id)
+    if not one.over or command.versioning is Versioning.OFF:
+        slots.refill(
+            shard,
+            bucket,
+            one.slot,
+            (content, new),
+            at,
+            versioning=command.versioning,
+            keep_as=0,
+            notifies=not one.repairs,
+        )
+        if one.repairs:  # other regions have this version already
+            return
+        dotted = local_writes.dotted(shard, bucket, at)
+        local_writes.written(shard, bucket, key, one.slot.name, dotted, size=content.size, etag=content.etag)
+        return
+    # Also where versioning is suspended: a write there would take the place of the version called "null".
+    old = objects.find(shard.tx, bucket, key)
+    if content.marker:
+        versions.write_marker(shard, bucket, key, old, at, versioning=Versioning.ENABLED)
+    else:
+        versions.write(shard, bucket, key, new, old, at, versioning=Versioning.ENABLED, lock=content.lock)
+
+
+def _arriving(command: PlaceVersions, one: VersionPlacement) -> MergeRemote:
+    """Describes the data for `inbound`, which receives it like data from another region."""
+    return MergeRemote(
+        bucket=command.bucket,
+        key=one.slot.key,
+        bucket_epoch=command.bucket_epoch,
+        created=Stamp(0),
+        versioning=command.versioning,
+        slot=one.slot.name,
+        register=Register(dot=staging_dot(command.job, over=bool(one.over))),
+        source=HERE,
+        vouched=Stamp(0),
+        inline=one.inline,
+        block=one.block,
+        storage_class=one.storage_class,
+    )

@@ -1,0 +1,55 @@
+"""Stores a shard's strong-bucket configs. Its log orders them with writes and votes, even if a node lags."""
+
+from __future__ import annotations
+
+from dwd.base.crdt.clock import REGION_ID_MAX
+from dwd.base.errors import InvalidArgument
+from dwd.base.sql_text import identifier
+from dwd.base.strong_buckets import Pact, PactState, changing
+from dwd.meta.core.shard.replication.commands import SetWriteGate
+from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.strong.commands import MarkPact
+from dwd.meta.core.shard.strong.rows import PactMarks
+from dwd.meta.core.tx import At, Reader, Tx
+
+_BINDING = "SELECT era FROM pacts JOIN shares USING (bucket, identity) WHERE bucket = ? AND state IS NOT NULL AND own"
+_FOLLOW = "INSERT INTO pacts VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0) ON CONFLICT (era) DO UPDATE SET state = excluded.state"
+
+
+def follow(shard: Shard, command: SetWriteGate) -> None:
+    """Adopts the bucket configs of a federation config, unless the shard has that revision or a later one."""
+    if shard.tx.row("SELECT 1 FROM write_gate WHERE revision >= ?", (command.revision,)):
+        return
+    if not all(0 < region <= REGION_ID_MAX for pact in command.pacts for region in pact.holders):
+        raise InvalidArgument("geo.malformed", f"regions have numbers from 1 to {REGION_ID_MAX}")
+    shard.tx.run("UPDATE pacts SET state = NULL WHERE era > 0")
+    for pact in command.pacts:
+        row = (pact.era, pact.bucket, pact.identity, bytes(pact.holders), int(pact.state))
+        shard.tx.run(_FOLLOW, row)
+
+
+def require(reader: Reader, bucket: str, era: int) -> Pact:
+    """Returns the bucket's config without its witnesses. Raises Unavailable geo.strong_changing."""
+    row = reader.row("SELECT identity, holders, state FROM pacts WHERE era = ? AND bucket = ?", (era, bucket))
+    if row is None or row[2] is None:
+        raise changing(bucket)
+    return Pact(bucket=bucket, identity=row[0], era=era, holders=tuple(row[1]), state=PactState(row[2]))
+
+
+def era_of(shard: Shard, bucket: str) -> int:
+    """Returns the epoch of the config that applies to this region's bucket of that name, or 0 if none does."""
+    row = shard.tx.row(_BINDING, (bucket,)) if bucket in shard.named_by_pacts() else None
+    return 0 if row is None else int(row[0])
+
+
+def mark(tx: Tx, command: MarkPact, at: At) -> None:
+    """Carries out MarkPact."""
+    require(tx, command.bucket, command.era)
+    column = identifier(command.mark.name.lower())
+    tx.run(f"UPDATE pacts SET {column} = ? WHERE era = ?", (at.index, command.era))
+
+
+def marks(reader: Reader, era: int) -> PactMarks:
+    """Returns the marks that the shard has stored for a config."""
+    (row,) = reader.rows("SELECT doubted, vouched, recount, founded FROM pacts WHERE era = ?", (era,))
+    return PactMarks(doubted=row[0], vouched=row[1], recount=row[2], founded=row[3])

@@ -1,0 +1,37 @@
+"""Tracks the groups that a worker can skip, because it found no work there and nothing has changed since.
+
+Checking a group takes a linearizable read, which wakes it from hibernation (`dwd.raft.host.hibernation`). New work
+changes the group's applied index, which this node knows locally.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.base.ids import GroupId, LogIndex
+
+ALWAYS = float("inf")
+
+
+class IdleGroups:
+    """The idle groups of one worker."""
+
+    def __init__(self) -> None:
+        self._known: dict[GroupId, tuple[LogIndex, float]] = {}
+
+    def keep(self, groups: Iterable[GroupId]) -> None:
+        """Forgets all other groups, because this node misses their changes while another node leads them."""
+        kept = set(groups)
+        self._known = {group: known for group, known in self._known.items() if group in kept}
+
+    def note(self, group: GroupId, index: LogIndex, *, until: float = ALWAYS) -> None:
+        """Records that there was no work at `index`, which was read before the check. This expires at `until`."""
+        self._known[group] = (index, until)
+
+    def forget(self) -> None:
+        """Forgets all groups, so that each is checked again after an outside change."""
+        self._known.clear()
+
+    def holds(self, group: GroupId, index: LogIndex, now: float) -> bool:
+        known = self._known.get(group)
+        return known is not None and known[0] == index and now < known[1]

@@ -1,0 +1,363 @@
+"""Runs jobs on this node: leases those that wait, works through their steps, gives them back when the node stops.
+
+Every node has one. A lease is kept by reports and, while a step waits, in the background; who dies or stands still
+loses it, and another node goes on at the same step, from the last cursor that was written. Nothing a former runner
+still sends takes effect (dwd.meta.core.fencing).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+
+import structlog
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.ids import JobId, NodeId, job_name
+from dwd.meta.core.control.job_commands import LeaseJob
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.fencing import FENCED
+from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds
+from dwd.meta.jobs.fencing import fence_shards
+from dwd.meta.jobs.kinds import JobKind, LeaseLost
+from dwd.meta.jobs.leased import JobOptions, LeasedJob
+from dwd.meta.jobs.ports import JobMeta
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+GIVE_BACK_SECONDS = 2.0
+HOLD_SECONDS = 5.0
+"""How long a new runner waits for shards to shut out its predecessor."""
+DOUBLINGS_MAX = 8
+ADMISSION_SECONDS = 2.0
+DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
+"""A node that has declined a job asks for it again only after every other node has had its turn."""
+
+_ENDED = metrics.counter(
+    "dwd.jobs.ended",
+    "Jobs that a runner of this node ended, by kind and state",
+    "{job}",
+    labels=("kind", "state"),
+    needed_by=Audience.ON_CALL,
+)
+_LEASES = metrics.counter(
+    "dwd.jobs.leases",
+    "Leases of jobs taken by this node, by kind",
+    "{lease}",
+    labels=("kind",),
+    needed_by=Audience.DEVELOPERS,
+)
+_LOST = metrics.counter(
+    "dwd.jobs.leases_lost",
+    "Leases that this node lost or gave back before the job's end",
+    "{lease}",
+    labels=("kind",),
+    needed_by=Audience.ON_CALL,
+)
+_RUNNING = metrics.gauge("dwd.jobs.running", "Jobs that this node runs", "{job}", needed_by=Audience.ON_CALL)
+_PROGRESS = metrics.gauge(
+    "dwd.jobs.progress",
+    "Share of its work that a job on this node has done",
+    "1",
+    labels=("kind", "job_id"),
+    needed_by=Audience.ON_CALL,
+)
+_STEP_SECONDS = metrics.histogram(
+    "dwd.jobs.step.duration",
+    "Time that this node took for a step of a job",
+    "s",
+    (0.1, 1.0, 10.0, 60.0, 600.0, 3_600.0, 21_600.0, 86_400.0),
+    labels=("kind",),
+    needed_by=Audience.PLANNERS,
+)
+_log = structlog.get_logger("dwd.jobs")
+
+
+class JobRunner:
+    """A worker (`dwd.runtime.worker`) that starts one task a job. `tasks` is its own, closed before metadata is."""
+
+    name = "jobs.runner"
+    idle_seconds = 1.0
+
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        meta: JobMeta,
+        kinds: Iterable[JobKind],
+        tasks: Tasks,
+        clock: Clock,
+        rng: Rng,
+        options: JobOptions | None = None,
+        endless: frozenset[str] = frozenset(),
+    ) -> None:
+        """`endless`: kinds whose jobs mostly rest, for ever or until others end: they take no place of others."""
+        self._node = node
+        self._meta = meta
+        self._kinds = {kind.name: kind for kind in kinds}
+        self._tasks = tasks
+        self._clock = clock
+        self._rng = rng
+        self._endless = endless
+        self._options = options or JobOptions()
+        self._running: dict[JobId, LeasedJob] = {}
+        self._seen: dict[tuple[JobId, int], float] = {}
+        """Since when a job could be leased, by its epoch."""
+        self._held: set[JobId] = set()
+        """The jobs that wait for admission. They take no place of others."""
+        self.admission: Callable[[str], Awaitable[str]] = _admitted
+        """Returns what a job of that kind has to wait for before it begins, or nothing."""
+        self.missing_right: Callable[[JobRow], str] = lambda _: ""
+        """Returns the right that a job's starter has lost, or nothing. It stops the job at any step."""
+        self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
+        """Returns whether this node lacks something that a job of that kind and those arguments needs."""
+        self._declined: set[JobId] = set()
+
+    async def work(self) -> Progress:
+        rows = self._meta.view.live_jobs()
+        self._look_after(rows)
+        for row in self._mine(rows):
+            if row.kind in self._endless or self._has_place():
+                await self._take(row)
+        return Progress.IDLE
+
+    def running(self) -> tuple[JobId, ...]:
+        return tuple(self._running)
+
+    def watched(self) -> contextlib.ExitStack:
+        """Reports the gauges of the jobs that run here, until the result is closed."""
+
+        def progress() -> metrics.Reading:
+            shares = [(job, job.share_done) for job in self._running.values()]
+            return [
+                (share, {"kind": job.kind, "job_id": job_name(job.id)}) for job, share in shares if share is not None
+            ]
+
+        watches = contextlib.ExitStack()
+        watches.callback(_RUNNING.watch(lambda: len(self._running)))
+        watches.callback(_PROGRESS.watch(progress))
+        return watches
+
+    def _has_place(self) -> bool:
+        ending = sum(job.kind not in self._endless and job.id not in self._held for job in self._running.values())
+        return ending < self._options.at_once
+
+    def _look_after(self, rows: Iterable[JobRow]) -> None:
+        """What this node runs and the rows no longer give it. A row that is older than the lease says nothing."""
+        known = {row.job: row for row in rows}
+        self._declined.intersection_update(known)
+        for job in self._running.values():
+            row = known.get(job.id)
+            if row is None:
+                job.lose("is over")
+            elif row.epoch > job.fence.epoch:
+                job.lose(f"is {row.state.name.lower()}" if not row.runner else "is run by another node")
+
+    def _mine(self, rows: tuple[JobRow, ...]) -> list[JobRow]:
+        """Jobs that this node should ask for now."""
+        now, now_ms = self._clock.monotonic(), self._clock.unix_ms()
+        up = {row.node for row in self._meta.view.topology().nodes if row.liveness is Liveness.UP}
+        free = [
+            row
+            for row in rows
+            if row.kind in self._kinds and row.job not in self._running and leasable(row, self._node, now_ms, up)
+        ]
+        self._seen = {(row.job, row.epoch): self._seen.get((row.job, row.epoch), now) for row in free}
+        return [
+            row
+            for row in free
+            if now - self._seen[row.job, row.epoch]
+            >= turn_seconds(row, self._node, rows=rows, up=up) + (DECLINED_SECONDS if row.job in self._declined else 0)
+        ]
+
+    async def _take(self, row: JobRow) -> None:
+        asked_at = self._clock.monotonic()
+        command = LeaseJob(job=row.job, node=self._node, lease_ms=int(self._options.lease * 1000))
+        try:
+            receipt = await self._meta.control(command, deadline=asked_at + self._options.propose)
+        except (Conflict, NotFound):
+            return  # another was faster, or an operator
+        # What was seen before the lease may be older than it: a runner's last cursor, an operator's wish to cancel.
+        leased = (await self._meta.read(GetJob(job=row.job), deadline=asked_at + self._options.propose)).job
+        if leased is None or leased.epoch != receipt.count:
+            return
+        row = leased
+        job = LeasedJob(row, receipt.count, meta=self._meta, clock=self._clock, options=self._options)
+        self._running[row.job] = job
+        _LEASES.add(kind=row.kind)
+        _log.info(
+            "job taken",
+            job=job_name(row.job),
+            kind=row.kind,
+            step=row.step_name,
+            epoch=receipt.count,
+            attempt=row.attempts,
+        )
+        _ = self._tasks.spawn(self._run(job, taken_over=row.attempts > 1), name=job_name(row.job))
+
+    async def _run(self, job: LeasedJob, *, taken_over: bool) -> None:
+        """To the job's end, or the lease's."""
+        body = self._tasks.spawn(self._body(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
+        try:
+            await self._keep(job, body)
+        finally:
+            body.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                _ = await asyncio.wait({body})
+            if not job.lost:
+                await self._give_back(job)
+            del self._running[job.id]
+
+    async def _keep(self, job: LeasedJob, body: asyncio.Task[None]) -> None:
+        """Keep the lease until the body ends, which is ended when the lease is lost or the step stands still."""
+        while not body.done():
+            _ = await asyncio.wait({body}, timeout=self._options.keep)
+            if body.done():
+                return
+            try:
+                await job.keep()
+            except LeaseLost:
+                pass
+            except DwError as error:
+                _log.warning("a job's report was refused", job=job_name(job.id), error=str(error))
+            if job.lost:
+                _LOST.add(kind=job.kind)
+                _log.info("job left", job=job_name(job.id), kind=job.kind, why=job.lost)
+                return
+            if job.admitted and self._missing_right(job):
+                return  # whoever takes it next waits for that right
+            if job.silent_seconds > self._options.stall:
+                _log.warning("a step stands still", job=job_name(job.id), kind=job.kind, step=job.step_name)
+                return
+
+    async def _give_back(self, job: LeasedJob) -> None:
+        _LOST.add(kind=job.kind)
+        try:
+            async with asyncio.timeout(GIVE_BACK_SECONDS):
+                await job.give_back(seconds=GIVE_BACK_SECONDS)
+        except (DwError, TimeoutError) as error:
+            _log.info("a job could not be given back, its lease lapses", job=job_name(job.id), error=str(error))
+        else:
+            _log.info("job given back", job=job_name(job.id), kind=job.kind, step=job.step_name)
+
+    async def _body(self, job: LeasedJob, *, taken_over: bool) -> None:
+        """The steps, the verification, the end."""
+        kind = self._kinds[job.kind]
+        ended = JobState.DONE
+        failure: DwError | None = None
+        try:
+            if taken_over:
+                await fence_shards(job, self._meta.shards(), seconds=HOLD_SECONDS)
+            if job.cancelling:
+                ended = JobState.CANCELLED
+                await self._insist(job, lambda: kind.cancelled(job))
+            elif await self._declines(job):
+                return
+            else:
+                await self._insist(job, lambda: self._admit(job))
+                job.admitted = True
+                while job.step < len(job.plan.steps):
+                    began = self._clock.monotonic()
+                    await self._insist(job, lambda: kind.run(job))
+                    _STEP_SECONDS.record(self._clock.monotonic() - began, kind=job.kind)
+                    await self._insist(job, job.next_step)
+                await self._insist(job, lambda: kind.verify(job))
+        except LeaseLost:
+            return
+        except DwError as error:
+            ended, failure = JobState.FAILED, error
+        except Exception as error:  # noqa: BLE001 - a bug in one kind must neither end the runner nor be silent
+            _log.exception("a step met an unexpected error", job=job_name(job.id), kind=job.kind, step=job.step_name)
+            told = f"{type(error).__name__}: {error}"
+            ended, failure = JobState.FAILED, DwError("job.unexpected", told, hint="the runner's log says more")
+        await self._end(job, ended, failure)
+
+    async def _declines(self, job: LeasedJob) -> bool:
+        """Leaves a job to the other nodes, but only once: if none can run it, it has to fail with its own error."""
+        if self.is_unfit is None or job.id in self._declined:
+            return False
+        with contextlib.suppress(DwError):  # the step meets that error too
+            nodes = self._meta.view.topology().nodes
+            others = any(row.node != self._node and row.liveness is Liveness.UP for row in nodes)
+            if others and await self.is_unfit(job.kind, job.arguments):
+                _log.warning("this node lacks what a job needs", job=job_name(job.id), kind=job.kind)
+                self._declined.add(job.id)
+        return job.id in self._declined
+
+    def _missing_right(self, job: LeasedJob) -> str:
+        try:
+            row = self._meta.view.job(job.id)
+            return self.missing_right(row) if row else ""
+        except DwError as error:
+            return error.message
+
+    async def _blocker(self, job: LeasedJob) -> str:
+        """Admission holds a job before its first step only: one that is half done is safest when it ends."""
+        return self._missing_right(job) or ("" if job.step or job.cursor else await self.admission(job.kind))
+
+    async def _admit(self, job: LeasedJob) -> None:
+        if not (blocker := await self._blocker(job)):
+            return
+        self._held.add(job.id)
+        try:
+            while blocker:
+                await job.report(blocker=blocker)
+                await job.wait(ADMISSION_SECONDS)
+                blocker = await self._blocker(job) or ("" if self._has_place() else "other jobs on its node")
+        finally:
+            self._held.discard(job.id)
+        await job.report()
+
+    async def _end(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
+        try:
+            await self._insist(job, lambda: job.finish(state, failure))
+        except LeaseLost:
+            return
+        _ENDED.add(kind=job.kind, state=state.name.lower())
+        log = _log.info if failure is None else _log.warning
+        log(
+            "job ended",
+            job=job_name(job.id),
+            kind=job.kind,
+            state=state.name.lower(),
+            step=job.step_name,
+            error="" if failure is None else str(failure),
+        )
+
+    async def _insist(self, job: LeasedJob, act: Callable[[], Awaitable[None]]) -> None:
+        """`act`, again and again while what goes wrong may pass; the reason shows as the blocker. Raises the rest, and
+        LeaseLost.
+        """
+        failures, before = 0, job.progress
+        while True:
+            try:
+                return await act()
+            except LeaseLost:
+                raise
+            except DwError as error:
+                if error.code == FENCED:
+                    raise LeaseLost(error.code, error.message) from error
+                if not error.retryable:
+                    raise
+                failures = 1 if job.progress != before else failures + 1
+                before = job.progress
+                _log.info("a step is tried again", job=job_name(job.id), kind=job.kind, error=str(error))
+                await job.report(blocker=f"{error.message}; tried again")
+                if error.code == "meta.control_stale" and failures > 1:  # control answers, so only this node lags
+                    self._declined.add(job.id)
+                    raise LeaseLost(error.code, error.message) from error
+            await job.wait(self._pause_seconds(failures))
+
+    def _pause_seconds(self, failures: int) -> float:
+        full = self._options.retry_min * float(1 << min(failures - 1, DOUBLINGS_MAX))
+        return min(full, self._options.retry_max) * self._rng.uniform(0.5, 1.0)
+
+
+async def _admitted(_kind: str) -> str:
+    return ""

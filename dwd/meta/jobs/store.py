@@ -1,0 +1,135 @@
+"""The operations on jobs that operators use: plan, start, read, watch and control."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Iterable, Mapping
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.ids import JobId, job_name
+from dwd.base.job_arguments import with_plain_values
+from dwd.base.remarks import without_secrets
+from dwd.meta.core.control.job_commands import AskJob, CreateJob
+from dwd.meta.core.control.job_queries import NEWEST, GetJob, JobsAnswer, ListJobs
+from dwd.meta.core.control.job_rows import JobRow, JobWish, arguments_of, plan_hash
+from dwd.meta.core.control.state import Part
+from dwd.meta.core.fencing import Fence
+from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued
+from dwd.meta.jobs.ports import JobMeta
+
+WATCH_SECONDS = 5.0
+"""A watcher rereads the row at least this often, because a notification may have come too early."""
+QUEUED_SECONDS = 5.0
+RESHARDING_SECONDS = 10.0
+"""How long planning waits for the children of a shard that was split or merged during a query."""
+
+
+class JobStore:
+    """Each node has one. Besides its documented errors, every call raises those of proposals and queries."""
+
+    def __init__(self, *, meta: JobMeta, kinds: Iterable[JobKind], clock: Clock) -> None:
+        self._meta = meta
+        self._kinds = {kind.name: kind for kind in kinds}
+        self._clock = clock
+
+    @property
+    def kinds(self) -> list[str]:
+        return sorted(self._kinds)
+
+    async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
+        """Returns the plan and its hash. Raises NotFound job.no_such_kind, or whatever the kind's `plan` raises."""
+        found, arguments = self._kinds.get(kind), self._kept(kind, arguments)
+        if found is None:
+            raise NotFound(
+                "job.no_such_kind",
+                f"there is no kind of job {kind[:64]!r}",
+                hint=f"there are: {', '.join(self.kinds)}",
+            )
+        deadline = self._clock.monotonic() + RESHARDING_SECONDS
+        plan = await self._meta.following(lambda: found.plan(arguments, force=force), deadline=deadline)
+        return plan, plan_hash(kind, arguments_of(arguments), plan)
+
+    async def start(
+        self,
+        kind: str,
+        arguments: Mapping[str, str],
+        *,
+        agreed: str,
+        force: bool,
+        asked_by: str,
+        deadline: float,
+        fence: Fence | None = None,
+    ) -> tuple[JobId, bool]:
+        """Starts a job, and returns its id and whether it was already live. `agreed` is the hash of the plan that was
+        shown, or empty to accept any plan. A job that starts another passes its `fence`.
+        Raises Conflict job.plan_changed.
+        """
+        began, arguments = self._clock.monotonic(), self._kept(kind, arguments)
+        plan, found = await self.plan(kind, arguments, force=force)
+        deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
+        if agreed not in {"", found}:
+            raise Conflict(
+                "job.plan_changed", "the plan is no longer the one that was shown", hint="look at it anew, then start"
+            )
+        command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=found, asked_by=asked_by)
+        receipt = await self._meta.control(command, deadline=deadline, fence=fence)
+        if isinstance(eager := self._kinds[kind], Queued) and not receipt.existed:
+            with contextlib.suppress(DwError, TimeoutError):
+                async with asyncio.timeout(QUEUED_SECONDS):
+                    await eager.queued(JobId(receipt.count), arguments)
+        return JobId(receipt.count), receipt.existed
+
+    async def get(self, job: JobId, *, deadline: float) -> JobRow:
+        """Reads the job linearizably. Raises NotFound."""
+        found = (await self._meta.read(GetJob(job=job), deadline=deadline)).job
+        if found is None:
+            raise NotFound(
+                "job.not_found", f"there is no job {job_name(job)}", hint="`dwctl job list --all` shows them"
+            )
+        return found
+
+    def _kept(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
+        """Returns the arguments as the job's row holds them."""
+        return _without_secrets(with_plain_values(kind, arguments, self._clock.unix_ms()))
+
+    async def page(
+        self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
+    ) -> JobsAnswer:
+        """Returns a page of jobs, newest first."""
+        return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
+
+    def live(self) -> tuple[JobRow, ...]:
+        """Returns the live jobs from this node's copy of the control group."""
+        return self._meta.view.live_jobs()
+
+    async def ask(self, job: JobId, wish: JobWish, *, deadline: float) -> JobRow:
+        """Raises NotFound; Conflict job.over, job.cancelling."""
+        _ = await self._meta.control(AskJob(job=job, wish=wish), deadline=deadline)
+        return await self.get(job, deadline=deadline)
+
+    async def watch(self, job: JobId, *, deadline: float) -> AsyncGenerator[JobRow, None]:
+        """Yields the row now and after each change, until the job ends or `deadline` passes. Raises NotFound."""
+        last = await self.get(job, deadline=deadline)
+        yield last
+        changed = asyncio.Event()
+        stop = self._meta.view.watch(changed.set, frozenset({Part.JOBS}))
+        try:
+            while not last.over and self._clock.monotonic() < deadline:
+                found = self._meta.view.job(job)
+                if found is not None and (found.updated, found.epoch) > (last.updated, last.epoch):
+                    last = found
+                    yield last
+                    continue
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(WATCH_SECONDS):
+                        await changed.wait()
+                changed.clear()
+        finally:
+            stop()
+
+
+def _without_secrets(arguments: Mapping[str, str]) -> dict[str, str]:
+    """Every role reads a job's row, and its reason goes on into events, records and certificates."""
+    return {name: without_secrets(text) if name == "reason" else text for name, text in arguments.items()}

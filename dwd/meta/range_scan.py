@@ -1,0 +1,41 @@
+"""Scans a range of keys over all shards that hold it, a page at a time. A shard may split between two pages."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from dataclasses import replace
+from operator import attrgetter
+
+from dwd.base.units import MIB
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import shard_key
+from dwd.meta.core.shard.column_scan.queries import ROWS_MAX, ObjectColumns, ScanObjects
+from dwd.meta.core.shard.ranges import LAST
+from dwd.meta.core.shard.resharding.bounds import Bounds
+
+PAGE_BYTES = MIB
+"""The target size of a page. Pages start smaller, so that a scan that ends early is cheap."""
+GROWTH = 4
+
+
+async def next_page(
+    meta: MetaClient, query: ScanObjects, *, deadline: float
+) -> tuple[ObjectColumns, ScanObjects | None]:
+    """Returns a page, which may be empty, and the question for the one after it.
+
+    Raises as `MetaClient` does, and VersionRefused where a daemon of an earlier release had to answer.
+    """
+    return await meta.following(lambda: _ask(meta, query, deadline), deadline=deadline)
+
+
+async def _ask(meta: MetaClient, query: ScanObjects, deadline: float) -> tuple[ObjectColumns, ScanObjects | None]:
+    ranges = meta.view.shard_ranges()
+    at = bisect_right(ranges, shard_key(query.bucket, "") + query.first, key=attrgetter("start"))
+    shard = Bounds(ranges[at - 1].start, ranges[at].start if at < len(ranges) else LAST)
+    end = min(query.end, shard.keys_of(query.bucket)[1])
+    page = await meta.read_group(ranges[at - 1].group, replace(query, end=end), deadline=deadline)
+    if not page.more:
+        return page, replace(query, first=end, below=0) if end < query.end else None
+    fitting = page.rows * PAGE_BYTES // (1 + sum(map(len, page.columns)))
+    limit = max(1, min(fitting, page.rows * GROWTH, ROWS_MAX))
+    return page, replace(query, first=page.first, below=page.below, limit=limit)

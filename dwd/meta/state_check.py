@@ -1,0 +1,129 @@
+"""Checks the state of this node's replicas: reports their hashes, quarantines them, and keeps the results of scans.
+
+Every call refers to one replica of a group. A report about a replica that has since been replaced does not affect its
+successor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Protocol
+
+import structlog
+
+from dwd.base.errors import DwError, NotFound
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
+from dwd.meta.core.divergence import StateReport
+from dwd.raft.core.types import NO_REPLICA
+from dwd.raft.host.host import Host
+from dwd.runtime.observability.metrics import Audience, counter
+
+ROT = counter(
+    "dwd.meta.rot",
+    "Scans that found other rows than were written",
+    "{scan}",
+    labels=("group",),
+    needed_by=Audience.ON_CALL,
+)
+REASON_CHARACTERS_MAX = 500
+
+_log = structlog.get_logger("dwd.meta")
+
+
+class StateCheckPeers(Protocol):
+    """Calls the `StateChecker` of other nodes. Every call ends within `seconds`, and raises DwError on failure."""
+
+    async def report_state(
+        self, node: NodeId, group: GroupId, replica: ReplicaId, index: LogIndex, *, seconds: float
+    ) -> StateReport: ...
+
+    async def quarantine(
+        self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float
+    ) -> None: ...
+
+    async def suspect(
+        self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float
+    ) -> None: ...
+
+
+class StateChecker:
+    """Checks local replicas. Each node has one instance, used on its event loop."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._rot: dict[GroupId, tuple[ReplicaId, str]] = {}
+        self._suspicions: set[GroupId] = set()
+        self.to_rescan: set[GroupId] = set()
+        """Groups that are or were in quarantine, and whose new state has not been scanned for that."""
+        self.scan_first: set[GroupId] = set()
+        """Groups of which a reader has met a wrong replica."""
+        self.on_wrong: list[Callable[[GroupId, str], None]] = []
+        """Each is called once when a replica here is found wrong, by its own scan or by the majority."""
+
+    async def report_state(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> StateReport:
+        """Reports the state at a checkpoint. Raises NotFound if the replica is not here, or Unavailable."""
+        self._require(group, replica)
+        quarantined = self._host.status(group).quarantined or ""
+        recorded = await self._host.examine(group, lambda machine: machine.state_hash(index))
+        digest = b"" if recorded is None else recorded.definition.to_bytes(4) + recorded.digest
+        return StateReport(digest=digest, rot=self.rot_of(group) or "", quarantined=quarantined)
+
+    async def quarantine(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
+        """Quarantines the replica, which clears its scan result. Raises NotFound, or whatever `Host` raises."""
+        self._require(group, replica)
+        await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
+        if self._rot.pop(group, None) is None:
+            self._tell_wrong(group, reason[:REASON_CHARACTERS_MAX])
+        self.to_rescan.add(group)  # the quarantine may be over before anybody looks
+
+    def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
+        """Marks a replica as suspect, in a group that this node may lead. NO_REPLICA means all replicas."""
+        if replica == NO_REPLICA and group in self._host.groups():
+            self.to_rescan.add(group)
+            self.scan_first.add(group)
+        if group not in self._suspicions and group in self._host.groups():
+            _log.warning("a replica is suspected", group=group, suspect=hex_id(replica), reason=reason[:200])
+            self._suspicions.add(group)
+
+    def take_suspicion(self, group: GroupId) -> bool:
+        """Returns whether any replica was marked as suspect since the last call."""
+        suspected = group in self._suspicions
+        self._suspicions.discard(group)
+        return suspected
+
+    def scanned(self, group: GroupId, found: str | None) -> None:
+        """Records the result of a completed scan of the local replica."""
+        try:
+            replica = self._host.status(group).replica
+        except NotFound:
+            return
+        if found is None:
+            self._rot.pop(group, None)
+            return
+        ROT.add(1, group=group)
+        if self.rot_of(group) is None:
+            _log.error("a scan found other rows than were written", group=group, replica=replica, found=found)
+            self._tell_wrong(group, found)
+        self._rot[group] = (replica, found)
+
+    def _tell_wrong(self, group: GroupId, why: str) -> None:
+        for listener in self.on_wrong:
+            listener(group, why)
+
+    def rot_of(self, group: GroupId) -> str | None:
+        """Returns the corruption that the last scan found in the current local replica."""
+        known = self._rot.get(group)
+        if known is None:
+            return None
+        try:
+            here = self._host.status(group).replica
+        except DwError:
+            here = ReplicaId(0)
+        if here != known[0]:
+            del self._rot[group]
+            return None
+        return known[1]
+
+    def _require(self, group: GroupId, replica: ReplicaId) -> None:
+        if self._host.status(group).replica != replica:
+            raise NotFound("meta.no_such_replica", "another replica of the group lives here now", group=group)

@@ -1,0 +1,77 @@
+"""Runs migrations on a copy of a group's database, to learn what they would do before anything changes."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+import apsw
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.migrations import Scope
+from dwd.meta.core import versioning
+from dwd.meta.core.migrations import applied_table
+from dwd.meta.core.migrations.stepper import Stepper
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.tx import At
+from dwd.meta.core.versions import Versions
+from dwd.meta.store import database
+from dwd.meta.store.database import SqliteTx, translated
+from dwd.runtime.pacing import Pacer
+
+BATCH_ROWS = 500
+PACE = 1.0
+"""A dry run pauses for as long as it works, because the node is also serving clients."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DryRunResult:
+    rows: int = 0
+    """How many rows were walked."""
+    seconds: float = 0.0
+    """How long the work took, without the pauses."""
+    fault: str = ""
+    """Why the migrations would fail. It is empty where they ran to their end."""
+
+
+def dry_run_migrations(
+    copy: Path, known: Versions, target: int, *, clock: Clock, stop: threading.Event
+) -> DryRunResult:
+    """Migrates the copy to `target`. Blocks. Raises NoSpace, StorageFailed, and Unavailable once `stop` is set."""
+    with translated("rehearsing migrations"), closing(apsw.Connection(str(copy))) as connection:
+        connection.execute("PRAGMA journal_mode = TRUNCATE; PRAGMA synchronous = OFF").fetchall()
+        connection.pragma("trusted_schema", "OFF")  # as in a replica, where it limits what triggers may call
+        connection.set_progress_handler(stop.is_set, 100_000)
+        tx, position = SqliteTx(connection), database.read_position(connection)
+        at, stepper = At(index=position.index, stamp=position.stamp), Stepper(known, target, batch_rows=BATCH_ROWS)
+        rows, seconds, pacer = 0, 0.0, Pacer(PACE)
+        try:
+            if applied_table.scope_of(tx) is Scope.SHARD and bounds.trimming_to(tx):
+                tx.run("DELETE FROM trimming")  # walks wait for the trim, which nobody does here
+            while not stop.is_set() and (command := stepper.next(found := applied_table.read(tx))):
+                began = clock.monotonic()
+                try:
+                    rows += versioning.apply(tx, known, found.version, command, at)[0].count
+                    stepper.passed()
+                except Conflict as error:
+                    if not stepper.narrows(command, error):
+                        return DryRunResult(rows=rows, seconds=seconds, fault=_explained(error))
+                worked = clock.monotonic() - began
+                seconds += worked
+                stop.wait(pacer.pause_after(worked))
+        except apsw.InterruptError:
+            stop.set()
+        if stop.is_set():
+            raise Unavailable("migration.rehearsal_stopped", "nobody waits for the rehearsal any more")
+        return DryRunResult(rows=rows, seconds=seconds)
+
+
+def _explained(error: Conflict) -> str:
+    """Adds SQLite's own message, which a replica must not put into a refusal."""
+    cause = error.__cause__
+    while cause is not None and not isinstance(cause, apsw.Error):
+        cause = cause.__cause__
+    return error.message if cause is None else f"{error.message} ({cause})"

@@ -1,0 +1,24 @@
+"""The port by which a node announces its address. `GrpcGossip` implements it, and tests have a fake."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.base.ids import NodeId
+from dwd.net.discovery.core.hints import Hint
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GossipReply:
+    """A node's reply: its own address, and those that it has heard for others."""
+
+    answered: Hint | None
+    """None if the node does not know its address yet. It is authenticated only if the caller named that node."""
+    heard: tuple[Hint, ...]
+
+
+class Gossip(Protocol):
+    async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> GossipReply:
+        """Announces this node's address to whoever is at `address`, or only to `node` if given. Raises DwError."""
+        ...

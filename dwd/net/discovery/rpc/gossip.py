@@ -1,0 +1,102 @@
+"""Implements the client and the server of address gossip.
+
+The caller's certificate identifies it, so a node can announce only its own address. The reply is authenticated if the
+caller asked for a specific node's certificate. Otherwise it is only an address to try.
+"""
+
+from __future__ import annotations
+
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy, InvalidArgument, PermissionDenied
+from dwd.base.ids import ID_BITS, NodeId
+from dwd.net.discovery.core.hints import ADDRESS_CHARS_MAX, INCARNATION_MAX, Hint, is_address
+from dwd.net.discovery.ports import GossipReply
+from dwd.net.discovery.table import HEARD_MAX, AddressTable
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.guard import peer_of
+from dwd.net.rpc.server import RpcServer
+from dwd.pb.addresses.v1 import addresses_pb2 as pb
+from dwd.pb.addresses.v1 import addresses_pb2_grpc as wire
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    Context = grpc.aio.ServicerContext[Any, Any]
+
+TELL_SECONDS_MIN = 0.02
+"""The shortest interval between two announcements of one node."""
+
+
+class GrpcGossip:
+    """Implements `Gossip`. `register` lets this node receive announcements."""
+
+    def __init__(self, channels: Channels, whereabouts: AddressTable, clock: Clock) -> None:
+        self._channels = channels
+        self._servicer = _Servicer(whereabouts, clock)
+
+    def register(self, server: RpcServer) -> None:
+        server.add(lambda grpc_server: wire.add_AddressesServicer_to_server(self._servicer, grpc_server))
+
+    async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> GossipReply:
+        """Raises DwError if nobody or the wrong node answers, or if it does not know this method or this node."""
+        async with self._open(node, address) as channel:
+            request = pb.TellRequest(address=own.address, incarnation=own.incarnation)
+            reply = await call(wire.AddressesStub(channel).Tell, request, seconds=seconds, mutation=False)
+        answered = None
+        if reply.address:
+            found = node if node is not None else NodeId(reply.node)
+            answered = _hint(found, reply.address, reply.incarnation)
+        heard = tuple(_hint(NodeId(one.node), one.address, one.incarnation) for one in reply.heard[:HEARD_MAX])
+        return GossipReply(answered=answered, heard=heard)
+
+    @asynccontextmanager
+    async def _open(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
+        """Yields the cached channel if it leads to `address`, or else a temporary one."""
+        if node is not None and self._channels.leads_to(node) == address:
+            yield self._channels.to(node)
+            return
+        async with self._channels.once(address, node) as channel:
+            yield channel
+
+
+class _Servicer(wire.AddressesServicer):
+    def __init__(self, whereabouts: AddressTable, clock: Clock) -> None:
+        self._table = whereabouts
+        self._clock = clock
+        self._last: dict[NodeId, float] = {}
+        """When each node last called. Once the control group's state is known, only members are added."""
+
+    async def Tell(self, request: pb.TellRequest, context: Context) -> pb.TellReply:
+        caller = peer_of(context).node_id
+        if caller is None:
+            raise PermissionDenied("addresses.nodes_only", "only nodes of the cluster tell where they are")
+        self._admit(caller)
+        told = self._table.told(_hint(caller, request.address, request.incarnation))
+        reply = pb.TellReply(node=self._table.node)
+        if told.answered is not None:
+            reply.address, reply.incarnation = told.answered.address, told.answered.incarnation
+        for hint in told.heard:
+            reply.heard.add(node=hint.node, address=hint.address, incarnation=hint.incarnation)
+        return reply
+
+    def _admit(self, caller: NodeId) -> None:
+        """Raises Busy when a node speaks too often."""
+        now = self._clock.monotonic()
+        if now - self._last.get(caller, -TELL_SECONDS_MIN) < TELL_SECONDS_MIN:
+            raise Busy("addresses.too_often", "this node was told a moment ago", hint="try again")
+        if caller not in self._last and len(self._last) > len(self._table.hints.nodes()):
+            self._last.clear()
+        self._last[caller] = now
+
+
+def _hint(node: NodeId, address: str, incarnation: int) -> Hint:
+    """Raises InvalidArgument for values that no correct node sends."""
+    if not (0 < node < 1 << ID_BITS and is_address(address) and 0 < incarnation <= INCARNATION_MAX):
+        raise InvalidArgument("addresses.malformed", f"no address of a node: {address[:ADDRESS_CHARS_MAX]!r}")
+    return Hint(node=node, address=address, incarnation=incarnation)

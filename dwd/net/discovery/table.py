@@ -1,0 +1,86 @@
+"""Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import NodeId, hex_id
+from dwd.net.discovery import store
+from dwd.net.discovery.core.hints import Hint, Hints, next_own, outbid
+from dwd.net.discovery.ports import GossipReply
+from dwd.runtime.files import Files
+
+HEARD_MAX = 256
+"""The most hints in one reply. If there are more, each reply continues where the last one ended."""
+_log = structlog.get_logger("dwd.addresses")
+
+
+class AddressTable:
+    """Belongs to one event loop. `Finder` sets `on_learned`, which is called when a node's address changes."""
+
+    def __init__(self, node: NodeId, files: Files, path: Path, clock: Clock) -> None:
+        self.node = node
+        self._files = files
+        self._path = path
+        self._clock = clock
+        remembered = store.load(files, path, node)
+        self._previous = remembered.own
+        self.own: Hint | None = None
+        """The hint that this node announces, or None until it listens."""
+        self.hints = Hints(node, remembered.hints)
+        self._written = remembered
+        self._next = 0
+        self.on_learned: Callable[[], None] = lambda: None
+
+    @property
+    def before(self) -> str:
+        """Returns this node's address in its last run, or "" if it never ran."""
+        return "" if self._previous is None else self._previous.address
+
+    def listen_at(self, address: str) -> None:
+        """Sets this node's address."""
+        self.own = next_own(self._previous, self.node, address, self._clock.unix_ms())
+        if self.own != self._previous and self._previous is not None:
+            _log.info("this node has another address", address=address, before=self._previous.address)
+
+    def told(self, word: Hint) -> GossipReply:
+        """Handles another node's announcement, and returns the reply."""
+        self.learn(word)
+        heard = self.hints.heard()
+        if len(heard) > HEARD_MAX:
+            start = self._next % len(heard)
+            self._next = start + HEARD_MAX
+            heard = (*heard[start:], *heard[:start])[:HEARD_MAX]
+        return GossipReply(answered=self.own, heard=heard)
+
+    def learn(self, hint: Hint) -> None:
+        """Records an address that a node announced itself."""
+        before = self.hints.address(hint.node)
+        if self.hints.learn(hint):
+            _log.info("a node has another address", peer=hex_id(hint.node), address=hint.address, before=before)
+            self.on_learned()
+
+    def hear(self, heard: Hint) -> None:
+        """Records what another node has heard about a third node, or about this one."""
+        if self.own is not None and heard.node == self.node:
+            self.own = outbid(self.own, heard)
+        else:
+            self.hints.suspect(heard.node, heard.address)
+
+    async def keep(self) -> None:
+        """Saves any changes. If the write fails, they are only forgotten at a restart."""
+        present = store.Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
+        if present == self._written:
+            return
+        try:
+            await asyncio.to_thread(store.save, self._files, self._path, present.own, present.hints)
+        except DwError as error:
+            _log.warning("addresses are not written down", error=error.message)
+            return
+        self._written = present

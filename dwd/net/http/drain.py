@@ -1,0 +1,55 @@
+"""Closes the connections of an HTTP listener without failing a request.
+
+HTTP/1.1 can ask a client to disconnect only in a response. Closing an idle connection races with its next request, and
+the client cannot know whether that ran. So a connection is closed only after it has been idle for a while. An active
+client sends its next request sooner, and receives `Connection: close`.
+
+Hazard: a request sent just as an idle connection is closed is lost, as at any keep-alive timeout.
+Source: RFC 9112 sections 9.5 and 9.6.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.net.http.http import HttpServer
+from dwd.net.http.limiter import ConnectionLimiter
+from dwd.net.http.listener import Listener
+
+QUIET_SECONDS = 0.5
+LOOK_SECONDS = 0.01
+CUT_SECONDS = 0.1
+"""How long an aborted request gets to clean up."""
+
+_log = structlog.get_logger("dwd.connections")
+
+
+async def drain(
+    listener: Listener, gate: ConnectionLimiter, http: HttpServer, clock: Clock, *, is_late: Callable[[], bool]
+) -> None:
+    """Drains, and aborts what is left once `is_late` is true. The caller adds `Connection: close` to every response.
+
+    The port stays open until the idle connections are gone, because their clients reconnect at once.
+    """
+
+    async def wait_while(holds: Callable[[], bool]) -> None:
+        while True:
+            if not http.has_unsent_bytes():
+                gate.cut_quiet(QUIET_SECONDS)
+            if not holds() or is_late():
+                return
+            await asyncio.sleep(LOOK_SECONDS)
+
+    all_quiet_at = clock.monotonic() + QUIET_SECONDS
+    await wait_while(lambda: gate.has_resting() and clock.monotonic() < all_quiet_at)
+    listener.stop_accepting()
+    await wait_while(lambda: gate.count > 0)
+    if gate.count:
+        _log.warning("connections are cut at the stop", listener=gate.name, count=gate.count)
+    await listener.close()
+    http.pre_shutdown()
+    await http.shutdown(CUT_SECONDS)

@@ -1,0 +1,206 @@
+"""Guards the connections that dwd opens to addresses which people typed: webhooks, channels, remotes.
+
+Invariants:
+* A name is resolved once for a request, and only addresses that passed the check are dialled. So a name that answers
+  otherwise the second time gains nothing.
+* No redirect is followed, no proxy of the environment is used, and no answer is decompressed.
+* No error quotes a URL, because its path or query may be a secret.
+
+Source: OWASP "Server-Side Request Forgery Prevention Cheat Sheet"; IANA's registries of special-purpose addresses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+import ssl
+from collections.abc import AsyncIterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+
+import aiohttp
+from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.http import HttpProcessingError
+from yarl import URL
+
+from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.net.http.tls import client_context
+
+DIAL_SECONDS = 3.0
+"""An address that stays silent so long gives way to the next one."""
+HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
+"""What an exchange may raise. A malformed body raises HttpProcessingError, which is no ClientError."""
+
+Network = IPv4Network | IPv6Network
+
+
+def _networks(*texts: str) -> tuple[Network, ...]:
+    return tuple(map(ip_network, texts))
+
+
+PRIVATE = _networks(
+    "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"
+)
+"""The ranges in which a site keeps its own servers."""
+_NEVER = (
+    *_networks("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/128", "fe80::/10", "ff00::/8"),
+    # The metadata services of clouds hand out the machine's credentials. These are not link-local.
+    *_networks("100.100.100.200/32", "168.63.129.16/32", "192.0.0.192/32", "fd00:ec2::/32", "fd20:ce::254/128"),
+)
+_GLOBAL_UNICAST = IPv6Network("2000::/3")
+_RESERVED = _networks("192.0.0.0/24", "2001::/23", "3fff::/20")
+"""Python's releases disagree on whether these are global."""
+_NAT64 = IPv6Network("64:ff9b::/96")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EgressPolicy:
+    """Where a connection may go: to these networks, and to the Internet if `public` is set."""
+
+    networks: tuple[Network, ...] = ()
+    public: bool = True
+
+    def permits(self, address: str) -> bool:
+        """Never permits link-local and multicast addresses, nor a cloud's metadata service."""
+        target = _target(ip_address(address))
+        if any(target in network for network in _NEVER):
+            return False
+        is_public = target.is_global and (target.version == 4 or target in _GLOBAL_UNICAST)
+        is_public = is_public and not any(target in network for network in _RESERVED)
+        return (self.public and is_public) or any(target in network for network in self.networks)
+
+    def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:
+        """Serves as the `socket_factory` of a session that reuses connections. Raises AddressRefused."""
+        family, kind, protocol, _, (address, *_) = place
+        if not self.permits(address):
+            raise AddressRefused(errno.EACCES, f"the address {address} is not allowed")
+        return socket.socket(family, kind, protocol)
+
+
+ANYWHERE = EgressPolicy(networks=_networks("0.0.0.0/0", "::/0"))
+"""Permits whatever a site may route, and so refuses only what no `EgressPolicy` permits."""
+
+
+class AddressRefused(PermissionError):
+    """Is an OSError, so that aiohttp goes on to the next address of the name."""
+
+
+async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
+    """Resolves a host, and returns those of its addresses that may be dialled. The caller sets the deadline.
+
+    Raises PermissionDenied outgoing.address_refused where there is none, and Unavailable outgoing.failed.
+    """
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        raise Unavailable("outgoing.failed", f"the name {host} was not resolved") from None
+    addresses = tuple(dict.fromkeys(str(place[0]) for *_, place in found))
+    if permitted := tuple(filter(reach.permits, addresses)):
+        return permitted
+    named = host if host in addresses else f"{host} ({addresses[0]})"
+    raise PermissionDenied("outgoing.address_refused", f"the address {named} is not allowed")
+
+
+async def connected(host: str, port: int, reach: EgressPolicy) -> socket.socket:
+    """Returns a connection to the first permitted address that takes one. The caller sets the deadline.
+
+    Raises OSError, and as `permitted_addresses` does.
+    """
+    *earlier, last = await permitted_addresses(host, port, reach)
+    for address in earlier:
+        with suppress(OSError):
+            async with asyncio.timeout(DIAL_SECONDS):
+                return await _dial(address, port)
+    return await _dial(last, port)
+
+
+@asynccontextmanager
+async def posted(
+    url: str, body: bytes, *, headers: Mapping[str, str], reach: EgressPolicy, authority: bytes = b"", seconds: float
+) -> AsyncIterator[aiohttp.ClientResponse]:
+    """Posts on a connection of its own. `seconds` bounds everything, also the caller's reading of the answer.
+
+    `authority` (PEM) replaces the system's. Raises as `permitted_addresses` does.
+    """
+    try:
+        async with asyncio.timeout(seconds):
+            target = URL(url)
+            tls = await asyncio.to_thread(client_context, authority) if target.scheme == "https" else True
+            addresses = await permitted_addresses(target.raw_host or "", target.port or 0, reach)
+            connector = aiohttp.TCPConnector(resolver=_Pinned(addresses), use_dns_cache=False, ssl=tls)
+            async with (
+                aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
+                session.post(
+                    target, data=body, headers={"Accept-Encoding": "identity", **headers}, allow_redirects=False
+                ) as answer,
+            ):
+                yield answer
+    except HTTP_FAILURES as error:
+        # The cause is dropped: aiohttp's errors hold the URL and the headers.
+        raise Unavailable("outgoing.failed", failure_of(error, seconds)) from None
+
+
+def failure_of(error: Exception, seconds: float) -> str:
+    """Says in a clause why an exchange failed. It quotes neither the request nor the answer."""
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        error = error.certificate_error
+    if isinstance(error, TimeoutError):
+        return f"it did not answer within {seconds:g} s"
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate is not trusted: {error.verify_message}"
+    if isinstance(error, ssl.SSLError):
+        return "the TLS handshake failed"
+    if isinstance(error, OSError) and error.errno and error.errno > 0:
+        return f"the connection failed: {os.strerror(error.errno).lower()}"
+    if isinstance(error, OSError | aiohttp.ClientConnectionError | aiohttp.ClientPayloadError):
+        return "the connection broke"
+    is_unreadable = isinstance(error, aiohttp.ClientResponseError | HttpProcessingError)
+    return "its answer cannot be read" if is_unreadable else "its address is malformed"
+
+
+class _Pinned(AbstractResolver):
+    """Gives aiohttp the addresses that were checked. The certificate is still verified against the host name."""
+
+    def __init__(self, addresses: tuple[str, ...]) -> None:
+        self._addresses = addresses
+
+    async def resolve(self, host: str, port: int = 0, family: int = socket.AF_UNSPEC) -> list[ResolveResult]:  # noqa: ARG002
+        return [
+            ResolveResult(
+                hostname=host,
+                host=address,
+                port=port,
+                family=_family(address),
+                proto=0,
+                flags=socket.AI_NUMERICHOST,
+            )
+            for address in self._addresses
+        ]
+
+    async def close(self) -> None:
+        """Holds nothing."""
+
+
+async def _dial(address: str, port: int) -> socket.socket:
+    with ExitStack() as unless_connected:
+        connection = unless_connected.enter_context(socket.socket(_family(address)))
+        connection.setblocking(False)
+        await asyncio.get_running_loop().sock_connect(connection, (address, port))
+        unless_connected.pop_all()
+        return connection
+
+
+def _family(address: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def _target(address: IPv4Address | IPv6Address) -> IPv4Address | IPv6Address:
+    """Returns the IPv4 address that an IPv6 one stands for, or else the address itself."""
+    if isinstance(address, IPv4Address):
+        return address
+    if address in _NAT64:
+        return IPv4Address(address.packed[-4:])
+    return address.ipv4_mapped or address.sixtofour or address

@@ -1,0 +1,240 @@
+"""Limits connections in total and per address, and bounds the time and memory of unfinished request heads.
+
+A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. Only
+waiting ones may be closed. At a limit, a new connection evicts a waiting one: from its own address if that is at its
+limit, else from the address with most connections. The oldest that never finished a head goes first, then the one idle
+longest. So a client with thousands of half-open connections loses only its own. If all are busy, the new connection is
+refused.
+
+A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
+All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
+
+Invariant: the totals are sums over the permits that were granted and not yet released.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections import OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvariantViolation
+from dwd.base.units import KIB, MIB
+from dwd.runtime.observability.metrics import Audience, counter
+
+_REFUSED = counter(
+    "dwd.connections.refused",
+    "Connections turned away at a limit",
+    "{connection}",
+    labels=("listener",),
+    needed_by=Audience.ON_CALL,
+)
+_CUT = counter(
+    "dwd.connections.cut",
+    "Waiting connections cut, by reason",
+    "{connection}",
+    labels=("listener", "reason"),
+    needed_by=Audience.ON_CALL,
+)
+
+TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
+STOPPING = "stopping"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConnectionLimits:
+    """The limits of one listener. `head_bytes_max` bounds the unfinished head of one connection, and `head_bytes_total`
+    those of all.
+    """
+
+    connections: int = 4_096
+    per_address: int = 1_024
+    head_seconds: float = 15.0
+    head_bytes_max: int = 64 * KIB
+    head_bytes_total: int = 16 * MIB
+
+    def __post_init__(self) -> None:
+        if not 0 < self.per_address <= self.connections or self.head_bytes_max > self.head_bytes_total:
+            raise InvariantViolation("an address or a head may take more than all together")
+
+
+class Permit:
+    """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
+
+    __slots__ = ("_gate", "address", "busy", "cut", "finished", "held", "left", "since")
+
+    def __init__(self, gate: ConnectionLimiter, address: str, cut: Callable[[str], None], since: float) -> None:
+        self._gate = gate
+        self.address = address
+        self.cut = cut
+        self.since = since
+        """When its unfinished head began, or else when it became idle."""
+        self.busy = False
+        self.finished = False
+        """Whether it has ever completed a head."""
+        self.held = 0
+        """Bytes received that no request has taken yet."""
+        self.left = False
+
+    def received(self, size: int) -> None:
+        """Counts bytes of heads that no request has consumed yet."""
+        if not self.left:
+            self._gate.received(self, size)
+
+    def taken(self) -> None:
+        """Notes that a request has consumed all received bytes."""
+        self._gate.forget_bytes(self)
+
+    def began(self) -> None:
+        """Marks the connection as busy."""
+        if not self.left:
+            self._gate.began(self)
+
+    def ended(self) -> None:
+        """Marks the connection as idle after a response."""
+        if not self.left:
+            self._gate.ended(self)
+
+    def leave(self) -> None:
+        if not self.left:
+            self._gate.leave(self)
+
+
+@dataclass(slots=True)
+class _Address:
+    count: int = 0
+    fresh: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
+    """The connections that never completed a head, oldest first."""
+    resting: OrderedDict[int, Permit] = field(default_factory=OrderedDict)
+    """The connections between two requests, longest idle first."""
+
+
+class ConnectionLimiter:
+    """Admits and evicts the connections of one listener. Use it only on that listener's event loop."""
+
+    def __init__(self, name: str, limits: ConnectionLimits, clock: Clock) -> None:
+        self.name = name
+        self.limits = limits
+        self.count = 0
+        self.head_bytes = 0
+        self._clock = clock
+        self._addresses: dict[str, _Address] = {}
+        self._heads: OrderedDict[int, Permit] = OrderedDict()
+        """Unfinished heads, the oldest first."""
+
+    def enter(self, address: str, cut: Callable[[str], None]) -> Permit | None:
+        """Returns a permit for a connection from the address, or None if it must be refused."""
+        key = grouped(address)
+        found = self._addresses.get(key)
+        if found is not None and found.count >= self.limits.per_address:
+            if not self._make_room(found):
+                _REFUSED.add(1, listener=self.name)
+                return None
+        elif self.count >= self.limits.connections:
+            largest = max(self._addresses.values(), key=lambda each: each.count)
+            if not (self._make_room(largest) or any(map(self._make_room, list(self._addresses.values())))):
+                _REFUSED.add(1, listener=self.name)
+                return None
+        place = Permit(self, key, cut, self._clock.monotonic())
+        mine = self._addresses.setdefault(key, _Address())
+        mine.count += 1
+        mine.fresh[id(place)] = self._heads[id(place)] = place
+        self.count += 1
+        return place
+
+    def sweep(self) -> None:
+        """Closes the connections whose heads are overdue. Call it about once a second."""
+        latest = self._clock.monotonic() - self.limits.head_seconds
+        while self._heads:
+            oldest = next(iter(self._heads.values()))
+            if oldest.since > latest:
+                return
+            self._cut(oldest, TIMED_OUT)
+
+    def cut_quiet(self, seconds: float) -> None:
+        """Cuts the connections that have waited for so long, and have not begun a request."""
+        latest = self._clock.monotonic() - seconds
+        waiting = [place for one in self._addresses.values() for place in (*one.fresh.values(), *one.resting.values())]
+        for place in waiting:
+            if place.since <= latest and not place.held:
+                self._cut(place, STOPPING)
+
+    def has_resting(self) -> bool:
+        """Returns whether a connection is between two requests."""
+        return any(one.resting for one in self._addresses.values())
+
+    def received(self, place: Permit, size: int) -> None:
+        if not place.busy and id(place) not in self._heads:
+            place.since = self._clock.monotonic()
+            self._heads[id(place)] = place
+        place.held += size
+        self.head_bytes += size
+        if place.held > self.limits.head_bytes_max:
+            self._cut(place, TOO_LARGE)
+        while self.head_bytes > self.limits.head_bytes_total and self._heads:
+            holding = (each for each in self._heads.values() if each.held)
+            self._cut(next(holding, place), TOO_MANY_BYTES)
+
+    def forget_bytes(self, place: Permit) -> None:
+        self.head_bytes -= place.held
+        place.held = 0
+
+    def began(self, place: Permit) -> None:
+        place.busy = place.finished = True
+        self._set_aside(place)
+
+    def ended(self, place: Permit) -> None:
+        place.busy = False
+        self._addresses[place.address].resting[id(place)] = place
+        place.since = self._clock.monotonic()
+        if place.held:
+            self._heads[id(place)] = place
+
+    def leave(self, place: Permit) -> None:
+        place.left = True
+        place.cut = _nothing  # it refers to the connection, which refers to its place
+        self._set_aside(place)
+        self.forget_bytes(place)
+        self.count -= 1
+        mine = self._addresses[place.address]
+        mine.count -= 1
+        if not mine.count:
+            del self._addresses[place.address]
+
+    def _set_aside(self, place: Permit) -> None:
+        """Removes the connection from those that are waiting."""
+        mine = self._addresses[place.address]
+        mine.fresh.pop(id(place), None)
+        mine.resting.pop(id(place), None)
+        self._heads.pop(id(place), None)
+
+    def _make_room(self, address: _Address) -> bool:
+        waiting = address.fresh or address.resting
+        if not waiting:
+            return False
+        self._cut(next(iter(waiting.values())), CROWDED_OUT)
+        return True
+
+    def _cut(self, place: Permit, reason: str) -> None:
+        _CUT.add(1, listener=self.name, reason=reason)
+        place.cut(reason)
+        place.leave()
+
+
+def _nothing(_reason: str) -> None:
+    """Cuts a connection that is gone."""
+
+
+def grouped(address: str) -> str:
+    """Returns what counts as one address. For IPv6 this is the /64 network, which belongs to one customer."""
+    if ":" not in address:
+        return address
+    try:
+        number = ipaddress.IPv6Address(address.partition("%")[0])
+    except ValueError:
+        return address
+    if number.ipv4_mapped is not None:
+        return str(number.ipv4_mapped)
+    return str(ipaddress.IPv6Address(int(number) >> 64 << 64))

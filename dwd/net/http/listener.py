@@ -1,0 +1,260 @@
+"""A listening TCP socket whose connections go through a gate before anything is made for them.
+
+asyncio accepts whatever comes and knows a connection only after its TLS handshake; here each is counted from the
+moment it is accepted, so that silent ones take no descriptor that the store needs. Who is turned away is told so where
+there is no TLS, and the connection is closed in order.
+
+When there is no descriptor left for a new connection the reserve is spent on turning it away: it would stay in the
+backlog, and the loop would be woken for it again and again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import socket
+import ssl
+from collections.abc import Callable, Sequence
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.net.http.limiter import ConnectionLimiter, Permit
+from dwd.net.http.sockets import listening_sockets
+from dwd.runtime.descriptors import RESERVED
+from dwd.runtime.observability.metrics import Audience, counter, gauge
+from dwd.runtime.system_errors import Meaning, meaning
+from dwd.runtime.tasks import Tasks
+
+HANDSHAKE_SECONDS = 10.0
+TLS_HANDSHAKE = b"\x16"
+"""The first byte that a client of TLS sends (RFC 8446, 5.1). No request of HTTP begins with it."""
+SHUTDOWN_SECONDS = 5.0
+SWEEP_SECONDS = 1.0
+PAUSE_SECONDS = 0.2
+"""How long nothing is accepted when not even the reserve helped."""
+SAY_SECONDS = 10.0
+"""A listener at its limit says so once in this time."""
+
+_open = gauge(
+    "dwd.connections.open", "Connections of clients", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS
+)
+_head_bytes = gauge(
+    "dwd.connections.head_bytes",
+    "Bytes of heads that no request has taken yet",
+    "By",
+    labels=("listener",),
+    needed_by=Audience.DEVELOPERS,
+)
+_no_descriptor = counter(
+    "dwd.connections.no_descriptor",
+    "Connections turned away for want of one",
+    "{connection}",
+    labels=("listener",),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.connections")
+
+MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
+"""The protocol says how its place is cut, and leaves it when the connection is lost."""
+
+
+class Listener:
+    """`start` and `close` are called once each, on the same event loop. `refusal` is written to who is turned away.
+
+    With `plain_too`, the first byte of each connection decides whether `tls` is used for it.
+    """
+
+    def __init__(
+        self,
+        gate: ConnectionLimiter,
+        make: MakeProtocol,
+        *,
+        host: str,
+        port: int,
+        clock: Clock,
+        tls: ssl.SSLContext | None = None,
+        plain_too: bool = False,
+        backlog: int = 1_024,
+        refusal: bytes = b"",
+    ) -> None:
+        self._gate, self._make, self._clock = gate, make, clock
+        self._host, self._port, self._backlog = host, port, backlog
+        self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
+        self._sockets: list[socket.socket] = []
+        self._tasks = Tasks(f"{gate.name} connections", self._failed)
+        self._sweep: asyncio.TimerHandle | None = None
+        self._unwatch: list[Callable[[], None]] = []
+        self._said_at = float("-inf")
+        self._unsaid = 0
+
+    async def start(self) -> int:
+        """Listen; the port bound. Raises OSError."""
+        bound = await listening_sockets(self._host, self._port, self._backlog)
+        self.start_on(bound)
+        return int(bound[0].getsockname()[1])
+
+    def start_on(self, sockets: Sequence[socket.socket]) -> None:
+        """Start on sockets that listen already, in the place of `start`."""
+        self.take(sockets)
+        labels = {"listener": self._gate.name}
+        self._unwatch = [
+            _open.watch(lambda: [(self._gate.count, labels)]),
+            _head_bytes.watch(lambda: [(self._gate.head_bytes, labels)]),
+        ]
+        self._sweep_later()
+
+    def take(self, sockets: Sequence[socket.socket]) -> None:
+        """Accept on these listening sockets too. `close` closes them."""
+        for made in sockets:
+            if made not in self._sockets:
+                made.setblocking(False)
+                self._sockets.append(made)
+                asyncio.get_running_loop().add_reader(made, self._accept, made)
+
+    def give_back(self, sockets: Sequence[socket.socket]) -> None:
+        """Accept on these sockets no longer, and leave them open."""
+        for made in sockets:
+            if made in self._sockets:
+                self._sockets.remove(made)
+                asyncio.get_running_loop().remove_reader(made)
+
+    def stop_accepting(self) -> None:
+        """Closes the port. Connections in the backlog are accepted first, since the kernel would reset them."""
+        for made in self._sockets:
+            for _ in range(self._backlog):
+                if not self._accept(made):
+                    break
+        self._close_sockets()
+
+    async def close(self) -> None:
+        """Accept nothing more, and give up handshakes; connections that are there go on."""
+        self._close_sockets()
+        for unwatch in self._unwatch:
+            unwatch()
+        if self._sweep is not None:
+            self._sweep.cancel()
+        await self._tasks.close()
+
+    def _close_sockets(self) -> None:
+        for made in self._sockets:
+            asyncio.get_running_loop().remove_reader(made)
+            made.close()
+        self._sockets.clear()
+
+    def _sweep_later(self) -> None:
+        self._gate.sweep()
+        self._sweep = asyncio.get_running_loop().call_later(SWEEP_SECONDS, self._sweep_later)
+
+    def _accept(self, listening: socket.socket) -> bool:
+        """Accept one connection a turn of the loop: it costs some 0.2 ms until it is there, and requests take a dozen
+        turns. Returns whether there was one.
+        """
+        try:
+            accepted, address = listening.accept()
+        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            return False
+        except OSError as error:
+            if meaning(error.errno) is not Meaning.SHORT or not self._turn_away(listening):
+                self._pause(listening, error)
+            return False
+        self._admit(accepted, str(address[0]))
+        return True
+
+    def _admit(self, accepted: socket.socket, address: str) -> None:
+        accepted.setblocking(False)
+        connecting = _Connecting(accepted)
+        place = self._gate.enter(address, connecting.cut)
+        if place is None:
+            self._say("connections are turned away at the limit", address=address, open=self._gate.count)
+            self._close_in_order(accepted)
+            return
+        connecting.task = self._tasks.spawn(self._connect(accepted, place), name="connect")
+
+    async def _connect(self, accepted: socket.socket, place: Permit) -> None:
+        tls = self._tls
+        try:
+            if tls is not None and self._plain_too and await _first_byte(accepted) != TLS_HANDSHAKE:
+                tls = None
+            _ = await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: self._make(place),
+                accepted,
+                ssl=tls,
+                ssl_handshake_timeout=HANDSHAKE_SECONDS if tls is not None else None,
+                ssl_shutdown_timeout=SHUTDOWN_SECONDS if tls is not None else None,
+            )
+        except (OSError, asyncio.CancelledError):  # the handshake failed, or its time was over: nobody is there
+            place.leave()
+            accepted.close()
+            return
+
+    def _turn_away(self, listening: socket.socket) -> bool:
+        """Accept one connection with the reserve, to close it."""
+        try:
+            accepted, address = RESERVED.spend(listening.accept)
+        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+            return True
+        except OSError:
+            return False
+        _no_descriptor.add(1, listener=self._gate.name)
+        self._say("connections are turned away for want of descriptors", address=str(address[0]))
+        accepted.setblocking(False)
+        self._close_in_order(accepted)
+        RESERVED.refill()
+        return True
+
+    def _pause(self, listening: socket.socket, error: OSError) -> None:
+        self._say("nothing is accepted for a moment", error=errno.errorcode.get(error.errno or 0, str(error)))
+        loop = asyncio.get_running_loop()
+        loop.remove_reader(listening)
+
+        def resume() -> None:
+            if listening in self._sockets:
+                loop.add_reader(listening, self._accept, listening)
+
+        loop.call_later(PAUSE_SECONDS, resume)
+
+    def _close_in_order(self, accepted: socket.socket) -> None:
+        """Answer and close. What the client sent by now is taken first: else it might see a reset, and no answer."""
+        with contextlib.suppress(OSError):
+            if self._refusal and self._tls is None:
+                _ = accepted.send(self._refusal)
+                accepted.shutdown(socket.SHUT_WR)
+                _ = accepted.recv(1 << 16)
+        accepted.close()
+
+    def _say(self, what: str, **facts: str | int) -> None:
+        now = self._clock.monotonic()
+        self._unsaid += 1
+        if now - self._said_at >= SAY_SECONDS:
+            self._said_at = now
+            _log.warning(what, listener=self._gate.name, count=self._unsaid, **facts)
+            self._unsaid = 0
+
+    def _failed(self, name: str, error: BaseException) -> None:
+        _log.error("a connection could not be begun", task=name, error=repr(error))
+
+
+async def _first_byte(accepted: socket.socket) -> bytes:
+    """Returns it without taking it. Raises OSError, also when none comes in time."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(accepted, readable.set)
+    try:
+        async with asyncio.timeout(HANDSHAKE_SECONDS):
+            await readable.wait()
+    finally:
+        loop.remove_reader(accepted)
+    return accepted.recv(1, socket.MSG_PEEK)
+
+
+class _Connecting:
+    """A connection between its acceptance and its protocol: a TLS handshake, mostly."""
+
+    def __init__(self, accepted: socket.socket) -> None:
+        self._accepted = accepted
+        self.task: asyncio.Task[None] | None = None
+
+    def cut(self, _reason: str) -> None:
+        if self.task is not None:
+            self.task.cancel()

@@ -1,0 +1,119 @@
+"""aiohttp's HTTP protocol with a place at a gate: what its connection waits for and holds is counted and bounded.
+
+Hazard: aiohttp has no hook for a head that is begun; it is seen from outside, between two calls into its parser. Its
+parser limits lines and their number, not the whole; and it would take 32 requests in advance. It also keeps what a
+request was answered with until the next one comes: a client that lists a bucket and rests would hold megabytes.
+
+Hazard: six private members of `RequestHandler` are used here, and nowhere else. pyproject.toml caps aiohttp for them.
+* `_handle_request` is the only call that spans a request, whether it is answered, fails or is cancelled.
+* `_messages`, `_max_msg_queue_size` and `_msg_queue_resume_size` are the queue of pipelined requests.
+* `_close` and `_force_close` make aiohttp drop its input.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+from aiohttp import StreamReader, web
+from aiohttp.web_protocol import RequestHandler
+
+from dwd.net.http.limiter import TIMED_OUT, TOO_LARGE, Permit
+
+PIPELINED_MAX = 2
+"""Requests taken while another one is served; then nothing more is read."""
+
+_EMPTY = "\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+_ANSWERS = {
+    TIMED_OUT: f"HTTP/1.1 408 Request Timeout{_EMPTY}".encode(),
+    TOO_LARGE: f"HTTP/1.1 431 Request Header Fields Too Large{_EMPTY}".encode(),
+}
+_BUSY = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
+
+
+class _Answered(web.StreamResponse):
+    """Stands for an answer that was sent: says only whether its connection is kept."""
+
+    def __init__(self, *, keep_alive: bool) -> None:
+        super().__init__()
+        self._kept = keep_alive
+
+    @property
+    def keep_alive(self) -> bool:
+        return self._kept
+
+    async def prepare(self, request: web.BaseRequest) -> None:
+        """Sends nothing."""
+
+    async def write_eof(self, data: bytes = b"") -> None:
+        """Sends nothing."""
+
+
+KEPT, CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
+
+
+class GuardedProtocol(RequestHandler):
+    """`place` is left when the connection is lost."""
+
+    __slots__ = ("_place", "body")
+
+    def __init__(self, manager: web.Server, place: Permit, **settings: Any) -> None:
+        super().__init__(manager, **settings)
+        self._place = place
+        self.body: StreamReader | None = None
+        """The body of the latest request that aiohttp took from its queue. `announced` sets it."""
+        self._max_msg_queue_size = PIPELINED_MAX
+        self._msg_queue_resume_size = PIPELINED_MAX - 1
+
+    def cut(self, reason: str) -> None:
+        """End a connection that waits; one that said something is told why."""
+        transport = self.transport
+        told = self._place.held > 0 and not self._place.busy
+        if told and transport is not None and not transport.is_closing():
+            transport.write(_ANSWERS.get(reason, _BUSY))
+        self.force_close()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if self._place.left:
+            self.force_close()
+        else:
+            self._place.cut = self.cut
+
+    def data_received(self, data: bytes) -> None:
+        if self.body is not None and not self.body.is_eof() and self.transport is not None:
+            # aiohttp drops all input once its server stops, even the body that it then waits for.
+            closing, forced = self._close, self._force_close
+            self._close = self._force_close = False
+            super().data_received(data)
+            self._close, self._force_close = self._close or closing, self._force_close or forced
+            return
+        if self._force_close or self._close:
+            return
+        super().data_received(data)
+        if self._place.busy or not self._messages:
+            self._place.received(len(data))
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._place.leave()
+        self.body = None  # it refers to this protocol
+        super().connection_lost(exc)
+
+    async def _handle_request(self, request: web.BaseRequest, *rest: Any) -> tuple[web.StreamResponse, bool]:
+        if not self._messages:
+            self._place.taken()
+        self._place.began()
+        try:
+            answer, lost = await super()._handle_request(request, *rest)
+            return KEPT if answer.keep_alive else CLOSED, lost
+        finally:
+            self._place.ended()
+
+
+def announced(make: Callable[..., web.BaseRequest], *arguments: Any) -> web.BaseRequest:
+    """Wraps a server's `request_factory`. Bytes of a body may arrive before the task that handles its request runs."""
+    request = make(*arguments)
+    if isinstance(protocol := request.protocol, GuardedProtocol) and protocol.transport is not None:
+        protocol.body = request.content
+    return request

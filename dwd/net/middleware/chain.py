@@ -1,0 +1,163 @@
+"""The middleware chain, through which other packages take part in the requests of all APIs.
+
+An API calls `screen` before it authenticates, `admit` before the work, `release` before the first byte of the response,
+and `finish` once, whatever happened.
+
+Invariants: a check that fails by a bug refuses the request; a failing observer affects neither it nor other observers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import replace
+from typing import Protocol
+
+import structlog
+
+from dwd.base.errors import Busy, DwError, PermissionDenied
+from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
+
+BROKEN_OFF = "doors.broken_off"
+"""The code of a request that was cancelled, or that met a bug."""
+
+Check = Callable[[Request], Awaitable[None] | None]
+"""Raises a DwError to refuse. What it returns is awaited, which is how it delays a request or asks somebody."""
+Demand = Callable[[Request], Audit]
+"""Says how much of the access to the request's bucket and key is recorded. The highest answer counts."""
+Observer = Callable[[Request], None]
+"""Receives a finished request. It must not block, and should not keep the request."""
+
+_ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
+"""A global is looked up faster than a member of an enum."""
+_UNDER_QUOTA = (Effect.POLICY, Effect.QUERY)
+_log = structlog.get_logger("dwd.doors")
+
+
+class AuditHook(Protocol):
+    """Writes the audit records that requests must wait for."""
+
+    async def begin(self, request: Request) -> None:
+        """Returns once it is durable that the change is about to be made. Raises Unavailable."""
+        ...
+
+    async def conclude(self, request: Request) -> None:
+        """Records the outcome. Raises Unavailable where the request must not be answered without that."""
+        ...
+
+
+class Middleware:
+    """The middleware chain of one process. An empty chain admits every request."""
+
+    def __init__(self) -> None:
+        self.screens: list[Check] = []
+        """They run before authentication, and see the address and the claimed credential."""
+        self.checks: list[Check] = []
+        """They run after authentication and before the work, for a request and for each of its parts."""
+        self.masks: list[Callable[[Request], DwError | None]] = []
+        """They run when authentication has failed. What one returns is answered instead, to hide the reason."""
+        self.demands: list[Demand] = []
+        self.quotas: list[Check] = []
+        """They run last, and only for requests that may leave a record in the audit log."""
+        self.admin_checks: list[Check] = []
+        """They run last, and only for administrative requests."""
+        self.observers: list[Observer] = []
+        """They see each request and each part once, also those that were refused."""
+        self.suspects: list[Callable[[], frozenset[str]]] = []
+        """Each tells the addresses, networks, credentials and callers whose requests its checks want to see. Gateway
+        workers run no checks, and pass those requests on to the daemon.
+        """
+        self.witness: AuditHook | None = None
+
+    async def screen(self, request: Request) -> None:
+        """Raises what a screen raises."""
+        if self.screens:
+            await _run(self.screens, request)
+
+    async def admit(self, request: Request) -> None:
+        """Raises what a check raises, and Unavailable where a record is demanded that cannot be made."""
+        await _run(self.checks, request)
+        if request.effect is _ADMIN:  # no demand may keep operators from repairing the audit log
+            await _run(self.admin_checks, request)
+        elif request.bucket:
+            for demand in self.demands:
+                if (audit := demand(request)) > request.audit:
+                    request.audit = audit
+        if request.audit or request.effect in _UNDER_QUOTA:
+            await _run(self.quotas, request)
+            if request.audit is _STRICT and self.witness is not None and _changes(request):
+                await self.witness.begin(request)
+
+    async def check_again(self, request: Request) -> None:
+        """Raises what a check would raise now for a request that is still at work. It records nothing."""
+        for check in self.checks:
+            with suppress(Busy):  # a rate limit withdraws no right
+                await _run([check], replace(request))
+
+    async def release(self, request: Request) -> None:
+        """Waits for the record of the outcome, where one is due before the answer. Raises Unavailable."""
+        if self.witness is not None and (request.audit is _STRICT or request.effect in ALWAYS_RECORDED):
+            await self.witness.conclude(request)
+
+    def masked(self, request: Request) -> DwError | None:
+        """Returns what to answer instead of the true reason, if authentication has failed and a mask hides why."""
+        hidden = (mask(request) for mask in self.masks if request.unproven)
+        return next((instead for instead in hidden if instead is not None), None)
+
+    def finish(self, request: Request) -> None:
+        for observer in self.observers:
+            try:
+                observer(request)
+            except Exception:  # noqa: BLE001 - the request is over, and the other observers must still see it
+                _log.exception("an observer of requests failed", request_id=request.id)
+
+    def refuse(self, request: Request, error: DwError) -> None:
+        """Finishes a request that its API refuses."""
+        request.refused = True
+        request.fail(error)
+        self.finish(request)
+
+    @contextmanager
+    def refusing(self, request: Request) -> Iterator[None]:
+        """Finishes the request as refused where the checks inside raise PermissionDenied."""
+        try:
+            yield
+        except PermissionDenied as error:
+            self.refuse(request, error)
+            raise
+
+    @asynccontextmanager
+    async def passing(self, request: Request) -> AsyncIterator[None]:
+        """Admits, releases and finishes a request whose work is done inside, and whose answer leaves afterwards."""
+        try:
+            await self.admit(request)
+            try:
+                yield
+            except DwError as error:
+                request.fail(error)
+                await self.release(request)
+                raise
+            await self.release(request)
+        except DwError as error:
+            request.fail(error)
+            raise
+        except BaseException:
+            request.code = BROKEN_OFF
+            raise
+        finally:
+            self.finish(request)
+
+
+def _changes(request: Request) -> bool:
+    """The source of a copy counts too, because its content is elsewhere before any answer leaves."""
+    return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
+
+
+async def _run(checks: list[Check], request: Request) -> None:
+    try:
+        for check in checks:
+            if (waiting := check(request)) is not None:
+                await waiting
+    except DwError:
+        request.refused = True
+        raise

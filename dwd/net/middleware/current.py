@@ -1,0 +1,66 @@
+"""Lets code deep inside a request add to its audit record. Outside of a request it does nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+
+from dwd.base.errors import InvariantViolation
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Request
+
+CHANGES_CHARACTERS_MAX = 512 * 1024
+"""A task that a request starts may outlive it, and must not fill it for ever."""
+
+_current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
+WRITING: ContextVar[Request] = ContextVar("dwd_writing")
+"""HTTP doors set this around requests that may change objects. It costs less than `serving`."""
+
+
+@contextmanager
+def serving(middleware: Middleware, request: Request) -> Iterator[None]:
+    before = _current.set((middleware, request))
+    try:
+        yield
+    finally:
+        _current.reset(before)
+
+
+def is_serving() -> bool:
+    """Returns whether `changed` is heard. Where it is not, nobody needs to find out what was there before."""
+    return _current.get(None) is not None
+
+
+def served() -> Request:
+    """Returns the request that is being served."""
+    if (current := _current.get(None)) is None:
+        raise InvariantViolation("asked for the request outside of one")
+    return current[1]
+
+
+def changing() -> Request | None:
+    """Returns the request on whose behalf objects are changed, if there is one."""
+    current = _current.get(None)
+    return WRITING.get(None) if current is None else current[1]
+
+
+def changed(name: str, before: object, after: object) -> None:
+    """Notes that the request has changed a setting or a policy. Neither value may hold a secret."""
+    if (current := _current.get(None)) is None:
+        return
+    request = current[1]
+    if len(request.before) + len(request.after) < CHANGES_CHARACTERS_MAX:
+        between = "\n" if request.after else ""
+        request.before += f"{between}{name}={before}"
+        request.after += f"{between}{name}={after}"
+
+
+def part(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
+    """Has the work inside checked and recorded as the access to one more object. Raises as `Middleware.passing`
+    does.
+    """
+    if (current := _current.get(None)) is None:
+        return nullcontext()
+    middleware, request = current
+    return middleware.passing(request.part(effect, bucket, key))

@@ -1,0 +1,164 @@
+"""A request as checks and observers see it, whichever interface received it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import IntEnum, StrEnum
+
+from dwd.base.errors import DwError, PermissionDenied, Unauthenticated
+
+SAMPLE_BYTES = 512
+
+
+class Interface(StrEnum):
+    """The interfaces through which requests reach a node."""
+
+    S3 = "s3"
+    REST = "rest"
+    GRPC = "grpc"
+    CONSOLE = "console"
+    POSTGRES = "postgres"
+    RUNBOOK = "runbook"
+    """A step of a runbook, which acts for the operator who started the run."""
+
+
+class Effect(StrEnum):
+    """What a request does if it succeeds."""
+
+    LOOK = "look"
+    """It looks at the state of the cluster or at a bucket's settings, or it is not understood yet."""
+    LIST = "list"
+    """It tells the names of objects."""
+    READ = "read"
+    """It tells the content, the metadata or the tags of an object."""
+    WRITE = "write"
+    DELETE = "delete"
+    POLICY = "policy"
+    """It makes or deletes a bucket or changes its rules, or it changes an object's access list, retention or hold."""
+    INSPECT = "inspect"
+    """It reads something sensitive that is not an object, such as the audit trail."""
+    ADMIN = "admin"
+    """It changes the cluster."""
+    SIGN_IN = "sign-in"
+    QUERY = "query"
+    """It runs a statement of SQL. Each object and table that this reads is a request of its own."""
+
+
+CHANGES = frozenset({Effect.WRITE, Effect.DELETE, Effect.POLICY, Effect.ADMIN})
+ALWAYS_RECORDED = frozenset({Effect.POLICY, Effect.INSPECT, Effect.ADMIN, Effect.SIGN_IN, Effect.QUERY})
+OF_OBJECTS = frozenset({Effect.LIST, Effect.READ, Effect.WRITE, Effect.DELETE})
+
+
+class Audit(IntEnum):
+    """How much of the access to a bucket's objects is recorded. Each level includes those before it."""
+
+    OFF = 0
+    WRITES = 1
+    ALL = 2
+    STRICT = 3
+    """Fails closed: nothing changes and nothing is answered unless its record is durable."""
+
+
+@dataclass(slots=True, kw_only=True, eq=False)
+class Request:
+    """The door fills it in as it learns more. Checks may set `purpose`, `notes` and `canary`, and nothing else.
+
+    Hazard: `headers` and `query` hold secrets. A stranger chooses every text but `who`, `role` and `certificate`.
+    """
+
+    door: Interface
+    id: str = ""
+    address: str = ""
+    """The client's address, without its port."""
+    tls_version: str = ""
+    """Such as "1.3". It is empty for plain HTTP, and "1.2" for gRPC, which takes nothing older and tells no more."""
+    proxied: bool = False
+    """The settings say that a proxy in front of this door does TLS."""
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """By lower-case name. gRPC gives its metadata here, and an upload form its fields."""
+    query: Mapping[str, str] = field(default_factory=dict, repr=False)
+    action: str = ""
+    """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API), "sql:Query" or "SignIn"."""
+    effect: Effect = Effect.LOOK
+    bucket: str = ""
+    key: str = ""
+    """The key of the object, or the prefix of a listing."""
+    version: str = ""
+    target: str = ""
+    """The name of the user, key, job or whatever else an administrative call is about."""
+    credential: str = ""
+    """The access key, or the id of the token. While `who` is empty it is only claimed."""
+    who: str = ""
+    """"user/NAME", "operator/NAME", or "token/ID" for an operator's token. It is empty for a stranger."""
+    role: str = ""
+    """The role of an operator or a token, such as "auditor"; "admin" or "user" for an access key."""
+    certificate: str = ""
+    """The SHA-256 of an operator's public key, in hex."""
+    presigned: bool = False
+    """The signature came in a URL or a form, so the sender may be somebody else than the signer."""
+    signature_v2: bool = False
+    """The URL or the form is signed with Signature Version 2."""
+    whole: Request | None = None
+    """The request of which this is a part: one key of a batch, or the source of a copy."""
+    message: object = field(default=None, repr=False)
+    """The protobuf message of a call of the admin API. It may hold secrets."""
+    fields: str = ""
+    """What an administrative call asks for, as JSON without secrets."""
+    before: str = ""
+    after: str = ""
+    """This and `before` are the setting or the policy that the request changes."""
+    purpose: str = ""
+    """A check may set it, and the trail keeps it."""
+    notes: str = ""
+    """A check may add words for the trail, such as the grant by which it let the request in."""
+    canary: bool = False
+    """A check sets it for a request of the cluster's own self-tests."""
+    audit: Audit = Audit.OFF
+    size: int = 0
+    """The bytes of content that came or went."""
+    sample: bytes = field(default=b"", repr=False)
+    """The first SAMPLE_BYTES of what was written. It is never recorded."""
+    code: str = ""
+    """The code of the error that ended it; empty for a success."""
+    refused: bool = False
+    """The error says that the caller is not known or may not do this. Whatever a check raises counts as that."""
+    unproven: bool = False
+    """The error says that the key, the signature, the token or the certificate was not accepted."""
+    begun: bool = False
+    """It is durable that this change was about to be made."""
+    recorded: bool = False
+    """The trail has been told how it ended."""
+
+    def fail(self, error: DwError) -> None:
+        """Notes how the request ended."""
+        self.code = error.code
+        self.unproven = isinstance(error, Unauthenticated)
+        self.refused = self.refused or self.unproven or isinstance(error, PermissionDenied)
+
+    def part(self, effect: Effect, bucket: str, key: str, version: str = "") -> Request:
+        """Returns the request of the same caller for one more object."""
+        part = self.next(self.action, effect)
+        part.bucket, part.key, part.version, part.whole = bucket, key, version, self
+        return part
+
+    def next(self, action: str, effect: Effect) -> Request:
+        """Returns another request of the same caller, which came the same way."""
+        return Request(
+            door=self.door,
+            id=self.id,
+            address=self.address,
+            tls_version=self.tls_version,
+            proxied=self.proxied,
+            headers=self.headers,
+            query=self.query,
+            action=action,
+            effect=effect,
+            credential=self.credential,
+            who=self.who,
+            role=self.role,
+            certificate=self.certificate,
+            presigned=self.presigned,
+            signature_v2=self.signature_v2,
+            canary=self.canary,
+        )

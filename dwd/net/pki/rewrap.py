@@ -1,0 +1,56 @@
+"""Re-encrypts secrets with the cluster's newest key. Their plaintext exists only in memory."""
+
+from __future__ import annotations
+
+from dwd.net.keys import access_keys, remote_keys
+from dwd.net.keys.boxes import box_version
+from dwd.net.keys.data_keys import BUCKET_PURPOSE, NAMED_PURPOSE
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki import authority
+
+RECORD_PURPOSE = "record secrets"
+
+
+class Rewrapper:
+    """Re-encrypts with one keyring. Each purpose has its own subkeys."""
+
+    def __init__(self, ring: Keyring) -> None:
+        self._ring = ring
+        self._views = {
+            purpose: ring.for_purpose(purpose)
+            for purpose in (
+                authority.PURPOSE,
+                access_keys.PURPOSE,
+                BUCKET_PURPOSE,
+                NAMED_PURPOSE,
+                remote_keys.PURPOSE,
+                RECORD_PURPOSE,
+            )
+        }
+
+    def is_current(self, box: bytes) -> bool:
+        """Raises Corrupt."""
+        return box_version(box) == self._ring.active_version
+
+    def authority_key(self, box: bytes) -> bytes:
+        return self._again(authority.PURPOSE, box, authority.CONTEXT)
+
+    def access_key(self, access_key: str, box: bytes) -> bytes:
+        return self._again(access_keys.PURPOSE, box, access_keys.context_of(access_key))
+
+    def bucket_key(self, bucket: str, box: bytes) -> bytes:
+        return self._again(BUCKET_PURPOSE, box, bucket.encode())
+
+    def named_key(self, name: str, box: bytes) -> bytes:
+        return self._again(NAMED_PURPOSE, box, name.encode())
+
+    def remote_keys(self, name: str, box: bytes) -> bytes:
+        return self._again(remote_keys.PURPOSE, box, remote_keys.context_of(name))
+
+    def record_secret(self, path: str, box: bytes) -> bytes:
+        return self._again(RECORD_PURPOSE, box, path.encode())
+
+    def _again(self, purpose: str, box: bytes, context: bytes) -> bytes:
+        """Raises Corrupt, VersionRefused."""
+        view = self._views[purpose]
+        return view.seal(view.open(box, context=context), context=context)

@@ -1,0 +1,35 @@
+"""Messages on a lane begin with their CRC32C: TCP's own checksum lets too many errors pass."""
+
+from __future__ import annotations
+
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Unavailable
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.files import Buffer
+
+_CRC_BYTES = 4
+
+
+class Checksummed:
+    """Implements `Opened[Buffer]`. `read` raises Unavailable for a damaged message."""
+
+    def __init__(self, inner: SocketCarrier) -> None:
+        self._inner = inner
+
+    async def read(self) -> Buffer | None:
+        framed = await self._inner.read()
+        if framed is None:
+            return None
+        message = memoryview(framed)[_CRC_BYTES:]
+        if crc32c(message).to_bytes(_CRC_BYTES) != framed[:_CRC_BYTES]:
+            raise Unavailable("bulk.checksum", "a message was damaged on its way", hint="check the network")
+        return message
+
+    async def write(self, message: Buffer) -> None:
+        await self._inner.write(message, prefix=crc32c(message).to_bytes(_CRC_BYTES))
+
+    async def finish(self) -> None:
+        await self._inner.finish()
+
+    def cut(self) -> None:
+        self._inner.cut()

@@ -1,0 +1,195 @@
+"""Opens bulk sockets: fetches a ticket over gRPC, connects, and presents it. Falls back to gRPC if that fails."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import Any
+
+import structlog
+
+from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
+from dwd.base.ids import NodeId, hex_id
+from dwd.net.rpc.bulk.checksummed import Checksummed
+from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, BulkMode
+from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
+from dwd.net.rpc.exchange.carrier import Opened
+from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+CONNECT_SECONDS = 1.5
+"""A firewall that drops packets holds a new stream up for so long. A write gives a silent device up after 2 s."""
+RETRY_SECONDS_MIN = 30.0
+RETRY_SECONDS_MAX = 3_600.0
+"""A stream on gRPC keeps trying for a lane. Its pause doubles each time, within these bounds."""
+
+Detour = Callable[[NodeId, int], tuple[str, int]]
+"""Given a node and its bulk port, returns the host and port to dial."""
+Retire = Callable[[], None]
+"""Tells the owner of a stream on gRPC that a new stream would get a lane."""
+
+_OPENED = metrics.counter(
+    "dwd.rpc.bulk.streams",
+    "Streams opened for fragments, by way: clear, grpc",
+    "{stream}",
+    labels=("way",),
+    needed_by=Audience.DEVELOPERS,
+)
+_log = structlog.get_logger("dwd.rpc")
+
+
+class BulkDialer:
+    """Opens this node's lanes. Without a `detour` it dials the host that has the peer's gRPC listener."""
+
+    def __init__(self, channels: Channels, mode: BulkMode = BulkMode.OFF, detour: Detour | None = None) -> None:
+        self._channels, self._mode = channels, mode
+        self._place = detour or self._beside_grpc
+        self._calls: set[object] = set()
+        self._tasks = Tasks("rpc.bulk.dialer", _failed)
+
+    def open(self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None) -> Opened[Buffer]:
+        """Return a stream to the node: a lane that the method `lane` offers, or else a call of `otherwise`."""
+        return _Stream(partial(self._connect, node, lane, otherwise, retire))
+
+    async def close(self) -> None:
+        """Try for no more lanes. Streams are ended by their owners."""
+        await self._tasks.close()
+
+    async def _connect(
+        self, node: NodeId, lane: str, otherwise: str, retire: Retire | None, ending: ExitStack
+    ) -> Opened[Buffer]:
+        ask = partial(self._ask_for_lane, node, lane)
+        if (opened := await ask(ending)) is not None:
+            _OPENED.add(1, way="clear")
+            return opened
+        ending.close()
+        call = self._call(node, otherwise)
+        ending.callback(call.cancel)
+        if retire is not None and self._mode is not BulkMode.OFF:
+            ending.callback(self._tasks.spawn(_try_again(ask, retire), name="retry").cancel)
+        _OPENED.add(1, way="grpc")
+        return GrpcStream(call)
+
+    def _call(self, node: NodeId, method: str) -> Any:
+        """Look the channel up for each call: one that a new certificate has replaced meanwhile takes no more."""
+        return self._channels.to(node, ChannelKind.BULK).stream_stream(method)()
+
+    async def _ask_for_lane(self, node: NodeId, lane: str, ending: ExitStack) -> _BulkSocket | None:
+        if (
+            self._mode is BulkMode.OFF
+            or len(self._calls) >= LANES_MAX
+            or self._channels.address(node).startswith(TUNNEL)
+        ):
+            return None
+        call = self._call(node, lane)
+        self._calls.add(call)
+        call.add_done_callback(self._calls.discard)
+        ending.callback(call.cancel)
+        return await self._take_offer(node, call, ending)
+
+    async def _take_offer(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
+        """Return the lane, or None where the node answers but no lane comes about. Raises what the call ends with."""
+        try:
+            port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
+        except (VersionRefused, Busy, struct.error):  # it is of another release, has lanes off, or has too many
+            return None
+        try:
+            async with asyncio.timeout(CONNECT_SECONDS):
+                _, lane = await asyncio.get_running_loop().create_connection(SocketCarrier, *self._place(node, port))
+                ending.callback(lane.cut)
+                await lane.write(ticket)
+                _ = await lane.read()
+        except (OSError, DwError) as error:
+            _log.warning(
+                "no bulk lane to a node: fragments go over gRPC, which costs more",
+                peer=hex_id(node),
+                port=port,
+                error=str(error) or "no answer",
+                hint="set rpc.bulk_port there and open it in the firewall, or set rpc.bulk to off",
+            )
+            return None
+        call.add_done_callback(lambda _: lane.cut())
+        if call.done():
+            lane.cut()
+        return _BulkSocket(Checksummed(lane), GrpcStream(call))
+
+    def _beside_grpc(self, node: NodeId, port: int) -> tuple[str, int]:
+        address = self._channels.leads_to(node)
+        if address is None:
+            raise Unavailable("bulk.no_address", "the node's address is no longer known")
+        return address.rpartition(":")[0].strip("[]"), port
+
+
+class _BulkSocket:
+    """A socket and its call. When the socket breaks, the call says why."""
+
+    def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
+        self._socket, self._call = socket, call
+        self.write, self.finish, self.cut = socket.write, socket.finish, socket.cut
+
+    async def read(self) -> Buffer | None:
+        try:
+            return await self._socket.read()
+        except Unavailable:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CONNECT_SECONDS):
+                    _ = await self._call.read()
+            raise
+
+
+class _Stream:
+    """A carrier that connects when it is first used. `connect` notes on a stack what `cut` has to end."""
+
+    def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:
+        self._connect = connect
+        self._connecting = asyncio.Lock()
+        self._ending = ExitStack()
+        self._inner: Opened[Buffer] | None = None
+        self._is_cut = False
+
+    async def read(self) -> Buffer | None:
+        return await (self._inner or await self._connected()).read()
+
+    async def write(self, message: Buffer) -> None:
+        await (self._inner or await self._connected()).write(message)
+
+    async def finish(self) -> None:
+        await (await self._connected()).finish()
+
+    def cut(self) -> None:
+        self._is_cut = True
+        self._ending.close()
+
+    async def _connected(self) -> Opened[Buffer]:
+        async with self._connecting:
+            try:
+                if self._inner is None and not self._is_cut:
+                    self._inner = await self._connect(self._ending)
+            finally:
+                if self._inner is None or self._is_cut:
+                    self.cut()
+        if self._inner is None:
+            raise Unavailable("exchange.over", "the stream to the node has ended")
+        return self._inner
+
+
+async def _try_again(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], retire: Retire) -> None:
+    """Try beside the stream, so that no request waits for a port that stays barred."""
+    pause, found = RETRY_SECONDS_MIN, False
+    while not found:
+        await asyncio.sleep(pause)
+        pause = min(2 * pause, RETRY_SECONDS_MAX)
+        with ExitStack() as trial, suppress(DwError):
+            found = await ask(trial) is not None
+    retire()
+
+
+def _failed(task: str, error: BaseException) -> None:
+    _log.error("a try for a bulk lane failed", task=task, exc_info=error)

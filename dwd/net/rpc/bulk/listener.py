@@ -1,0 +1,116 @@
+"""The serving end of bulk lanes: a gRPC method that hands out tickets, and the port where they are shown.
+
+Strangers get little: the port closes every connection at once unless a ticket is out, and handshakes are bounded in
+number and time. At worst they make a stream run over gRPC.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+from urllib.parse import unquote
+
+import structlog
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.net.rpc.bulk.checksummed import Checksummed
+from dwd.net.rpc.bulk.tickets import LANES_MAX, OFFER, TICKET_BYTES, TICKET_SECONDS, Tickets
+from dwd.net.rpc.exchange.carrier import Carrier
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+from dwd.net.rpc.server import cannot_listen
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+if TYPE_CHECKING:
+    from dwd.net.rpc.guard import Context
+
+HANDSHAKES_MAX = 32
+PAUSE_SECONDS = 0.2
+"""How long nothing is accepted after the system had no descriptor."""
+
+_REFUSED = metrics.counter(
+    "dwd.rpc.bulk.refused",
+    "Connections to the bulk port without a good ticket",
+    "{connection}",
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.rpc")
+
+
+class BulkListener:
+    """Listens from its creation until `close`."""
+
+    def __init__(self, host: str, port: int = 0) -> None:
+        """Raises InvalidArgument (cannot listen there) and Unavailable (the port is taken)."""
+        self._tickets = Tickets(LANES_MAX)
+        try:
+            family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+            self._socket = socket.create_server(address, family=family, dualstack_ipv6=host == "::")
+        except OSError as error:
+            raise cannot_listen(f"{host}:{port}") from error
+        self._socket.setblocking(False)
+        self.port: int = self._socket.getsockname()[1]
+        self._tasks = Tasks("rpc.bulk", _failed)
+        _ = self._tasks.spawn(self._accept(), name="accept")
+
+    async def serve(self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]]) -> None:
+        """Offer the caller a lane and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
+        with self._tickets.issue(_host_of(context)) as (ticket, shown):
+            try:
+                async with asyncio.timeout(TICKET_SECONDS):
+                    await context.write(OFFER.pack(self.port, ticket))
+                    lane = await shown
+            except TimeoutError:
+                raise Unavailable("bulk.ticket_expired", "the ticket was not shown in time") from None
+            lane.message_bytes_max = MESSAGE_BYTES_MAX
+            await lane.write(b"")
+            await serve(Checksummed(lane))
+            await lane.finish()
+            _ = await context.read()  # the caller ends the call once it has read everything
+
+    async def close(self) -> None:
+        """Accept nothing more. Lanes end with their calls."""
+        await self._tasks.close()
+        self._socket.close()
+
+    async def _accept(self) -> None:
+        while True:
+            try:
+                connection, address = await asyncio.get_running_loop().sock_accept(self._socket)
+            except OSError:
+                await asyncio.sleep(PAUSE_SECONDS)
+                continue
+            if self._tickets.outstanding and len(self._tasks) <= HANDSHAKES_MAX:
+                _ = self._tasks.spawn(self._admit(connection, address[0]), name="admit")
+            else:
+                _REFUSED.add(1)
+                connection.close()
+
+    async def _admit(self, connection: socket.socket, host: str) -> None:
+        lane = SocketCarrier(TICKET_BYTES)
+        try:
+            with ExitStack() as unless_admitted:
+                async with asyncio.timeout(TICKET_SECONDS):
+                    _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: lane, connection)
+                    unless_admitted.callback(lane.cut)
+                    ticket = await lane.read()
+                self._tickets.redeem(bytes(ticket or b""), host.removeprefix("::ffff:"), lane)
+                _ = unless_admitted.pop_all()
+        except (OSError, DwError) as error:
+            _REFUSED.add(1)
+            _log.debug("a connection to the bulk port was refused", error=str(error))
+
+
+def _host_of(context: Context) -> str:
+    """Return the caller's IP address. gRPC writes it as `ipv4:10.0.0.1:7` or `ipv6:%5B::1%5D:7`."""
+    return unquote(context.peer()).partition(":")[2].rpartition(":")[0].strip("[]")
+
+
+def _failed(task: str, error: BaseException) -> None:
+    _log.error("the bulk port failed", task=task, exc_info=error)

@@ -1,0 +1,67 @@
+"""Tickets: each lets the node that asked for it open one lane, once and soon.
+
+offer      [port u16][ticket (32)], big-endian
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import struct
+from collections.abc import Iterator
+from contextlib import contextmanager
+from enum import StrEnum
+
+from dwd.base.errors import Busy, PermissionDenied
+from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
+
+LANES_MAX = 128
+"""A process opens so many and serves so many. Each has a descriptor and a buffer of 80 KiB."""
+TICKET_BYTES = 32
+TICKET_SECONDS = 5.0
+"""How long a ticket is good."""
+OFFER = struct.Struct(f">H{TICKET_BYTES}s")
+
+
+class BulkMode(StrEnum):
+    CLEAR = "clear"
+    """Checksummed but not encrypted. Both nodes must ask for it."""
+    OFF = "off"
+
+
+class Tickets:
+    """The tickets of one listener. At most `limit` are out or in use."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._issued: dict[bytes, tuple[str, asyncio.Future[SocketCarrier]]] = {}
+
+    @property
+    def outstanding(self) -> bool:
+        """Whether any ticket is waiting to be shown."""
+        return any(not shown.done() for _, shown in self._issued.values())
+
+    @contextmanager
+    def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[SocketCarrier]]]:
+        """Yield a ticket and the future connection that shows it. Both end with the context. Raises Busy.
+
+        `host` is the IP address from which it must be shown.
+        """
+        if len(self._issued) >= self._limit:
+            raise Busy("bulk.too_many_lanes", f"this node serves {self._limit} bulk lanes already")
+        ticket = secrets.token_bytes(TICKET_BYTES)
+        shown: asyncio.Future[SocketCarrier] = asyncio.get_running_loop().create_future()
+        self._issued[ticket] = host, shown
+        try:
+            yield ticket, shown
+        finally:
+            del self._issued[ticket]
+            if shown.done() and not shown.cancelled():
+                shown.result().cut()
+
+    def redeem(self, ticket: bytes, host: str, connection: SocketCarrier) -> None:
+        """Hand the connection to the call that waits for it. Raises PermissionDenied."""
+        holder, shown = self._issued.get(ticket, (None, None))
+        if shown is None or shown.done() or holder != host:
+            raise PermissionDenied("bulk.bad_ticket", "the ticket is unknown, used, late, or of another host")
+        shown.set_result(connection)

@@ -1,0 +1,59 @@
+"""Calling: a deadline on every call, DwError instead of gRPC's errors."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+import grpc
+
+from dwd.base.errors import DeadlineExceeded, OutcomeUnknown, Unavailable
+from dwd.net.rpc.errors import translate
+
+OVERDUE_SECONDS = 0.25
+"""gRPC can keep a call beyond its deadline while its connection loses every packet, until that connection times out."""
+
+Answer = TypeVar("Answer")
+Question = TypeVar("Question")
+
+
+async def call(
+    method: grpc.aio.UnaryUnaryMultiCallable[Question, Answer],
+    request: Question,
+    *,
+    seconds: float,
+    mutation: bool,
+    metadata: tuple[tuple[str, str], ...] | None = None,
+) -> Answer:
+    """One unary call. Raises DwError; with `mutation`, OutcomeUnknown when the peer may have acted on it.
+
+    `seconds` is what is left of the caller's deadline; when nothing is, DeadlineExceeded, and nothing is sent.
+    """
+    if seconds <= 0:
+        raise DeadlineExceeded("rpc.deadline", "no time was left to call another node")
+    try:
+        async with asyncio.timeout(seconds + OVERDUE_SECONDS):
+            with translated(sent=mutation):
+                return await method(request, timeout=seconds, metadata=metadata)
+    except TimeoutError:
+        if mutation:
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: no answer in time") from None
+        raise DeadlineExceeded("rpc.deadline", "no answer in time") from None
+
+
+@contextmanager
+def translated(*, sent: bool) -> Iterator[None]:
+    """Errors of gRPC inside become DwErrors: for streams, which a caller reads and writes step by step."""
+    try:
+        yield
+    except grpc.RpcError as error:
+        raise translate(error, sent=sent) from error
+    except asyncio.CancelledError:
+        if (task := asyncio.current_task()) is None or task.cancelling():
+            raise
+        # gRPC cancels the calls of a channel that is closed, as one is when its node is reached by another route.
+        if sent:
+            raise OutcomeUnknown("rpc.outcome_unknown", "the call broke off: its connection was closed") from None
+        raise Unavailable("rpc.cancelled", "the call broke off: its connection was closed") from None

@@ -1,0 +1,188 @@
+"""Caches gRPC channels, one for each node and kind, and replaces them when a node's address changes.
+
+A call to a node that is down fails at once, and never waits for a connection. A node that comes back is found within
+about a second. `dwd.net.rpc.options` sets the back-off.
+
+Invariants: the certificate at the other end names exactly the node that was asked for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from enum import Enum
+from typing import Protocol
+
+import grpc
+import structlog
+
+from dwd.base.errors import Busy, NotFound, Unavailable
+from dwd.base.ids import NodeId
+from dwd.net.pki.credentials import Credential
+from dwd.net.pki.peers import NODE_DOMAIN, node_server_name
+from dwd.net.rpc.options import channel_options
+from dwd.net.rpc.retransmission import retransmit_sooner
+from dwd.runtime.tasks import Tasks
+
+CHANNELS_MAX = 10_000
+CLOSE_GRACE_SECONDS = 1.0
+TUNING_PAUSE_SECONDS = 1.0
+TUNNEL = "unix-abstract:"
+"""How the address of a node begins while it is not reached directly (`dwd.net.rpc.routes`)."""
+
+_log = structlog.get_logger("dwd.rpc")
+
+
+class ChannelKind(Enum):
+    """Each kind has its own connection, so that a heartbeat never waits behind megabytes."""
+
+    URGENT = "urgent"
+    """Small messages: consensus, control."""
+    BULK = "bulk"
+    """Fragments, snapshots, bodies."""
+
+
+class Directory(Protocol):
+    """Where nodes are."""
+
+    def address(self, node_id: NodeId) -> str:
+        """`host:port` of the node's gRPC listener. Raises NotFound. Must not block."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Kept:
+    address: str
+    channel: grpc.aio.Channel
+
+
+class Channels:
+    """Owned by one event loop. `on_silence` hears what `suspect` is told."""
+
+    def __init__(
+        self,
+        credential: Credential,
+        directory: Directory,
+        *,
+        on_silence: Callable[[NodeId, bool], None] = lambda *_: None,
+    ) -> None:
+        self._on_silence = on_silence
+        self._credentials = channel_credentials(credential)
+        self._directory = directory
+        self._kept: dict[tuple[str, ChannelKind], _Kept] = {}
+        self._tasks = Tasks("rpc.channels", _task_failed)
+        self._closed = False
+        self._to_tune: set[str] = set()
+        self._tuning: asyncio.Task[None] | None = None
+
+    def to(self, node_id: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> grpc.aio.Channel:
+        """The channel to a node. Raises NotFound for a node the directory does not know."""
+        return self._channel(node_server_name(node_id), self._directory.address(node_id), lane)
+
+    def to_address(self, address: str) -> grpc.aio.Channel:
+        """The channel to whichever node of the cluster listens at `address`: for bootstrap."""
+        return self._channel(NODE_DOMAIN, address, ChannelKind.URGENT, key=f"any@{address}")
+
+    def suspect(self, node_id: NodeId, *, suddenly: bool = False) -> None:
+        """Says that a node does not answer, so that another route is looked for. Saying it often costs nothing."""
+        self._on_silence(node_id, suddenly)
+
+    def expect_loss(self, *addresses: str) -> None:
+        """Has TCP retransmit sooner on the connections to these listeners (`dwd.net.rpc.retransmission`)."""
+        self._to_tune.update(addresses)
+        if self._to_tune and not self._closed and (self._tuning is None or self._tuning.done()):
+            self._tuning = self._tasks.spawn(self._tune(), name="tune")
+
+    def address(self, node_id: NodeId) -> str:
+        """Where `to` would call the node. Raises NotFound."""
+        return self._directory.address(node_id)
+
+    def leads_to(self, node_id: NodeId) -> str | None:
+        """Where `to` would call the node; None for one the directory does not know."""
+        try:
+            return self._directory.address(node_id)
+        except NotFound:
+            return None
+
+    @asynccontextmanager
+    async def once(self, address: str, node_id: NodeId | None = None) -> AsyncIterator[grpc.aio.Channel]:
+        """A connection that is closed after use, to that node at `address`, or to whichever node of the cluster is
+        there. Its host name is resolved anew.
+        """
+        if self._closed:
+            raise Unavailable("rpc.stopping", "this node is stopping")
+        name = NODE_DOMAIN if node_id is None else node_server_name(node_id)
+        channel = grpc.aio.secure_channel(address, self._credentials, options=channel_options(name))
+        try:
+            yield channel
+        finally:
+            await channel.close()
+
+    def forget(self, node_id: NodeId, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
+        """Close the channels to a node that was removed, or is reached by another route now."""
+        for lane in ChannelKind:
+            kept = self._kept.pop((node_server_name(node_id), lane), None)
+            if kept is not None:
+                self._close_later(kept, leave_seconds)
+
+    def renew(self, credential: Credential, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
+        """Use a new certificate for every connection from now on: all channels are replaced.
+
+        Calls and streams on the old channels go on, for at most `leave_seconds`: whoever keeps a stream for long asks
+        `moved` before it uses it again.
+        """
+        self._credentials = channel_credentials(credential)
+        for kept in self._kept.values():
+            self._close_later(kept, leave_seconds)
+        self._kept.clear()
+
+    def moved(self, node_id: NodeId, lane: ChannelKind, channel: grpc.aio.Channel) -> bool:
+        """Whether calls to the node go elsewhere now: its address changed, or this node has a new certificate."""
+        kept = self._kept.get((node_server_name(node_id), lane))
+        return kept is None or kept.channel is not channel
+
+    async def close(self) -> None:
+        """Close all channels; calls in progress are cancelled. Safe to call twice."""
+        self._closed = True
+        kept, self._kept = self._kept, {}
+        for one in kept.values():
+            await one.channel.close()
+        await self._tasks.close()
+
+    def _channel(self, server_name: str, address: str, lane: ChannelKind, *, key: str = "") -> grpc.aio.Channel:
+        place = (key or server_name, lane)
+        kept = self._kept.get(place)
+        if kept is not None and kept.address == address:
+            return kept.channel
+        if self._closed:
+            raise Unavailable("rpc.stopping", "this node is stopping")
+        if kept is not None:
+            self._close_later(kept)
+        elif len(self._kept) >= CHANNELS_MAX:
+            raise Busy("rpc.too_many_channels", f"this node has {CHANNELS_MAX} channels open")
+        channel = grpc.aio.secure_channel(address, self._credentials, options=channel_options(server_name))
+        self._kept[place] = _Kept(address=address, channel=channel)
+        return channel
+
+    async def _tune(self) -> None:
+        while self._to_tune:
+            addresses, self._to_tune = self._to_tune, set()
+            await asyncio.to_thread(retransmit_sooner, addresses)
+            await asyncio.sleep(TUNING_PAUSE_SECONDS)
+
+    def _close_later(self, kept: _Kept, seconds: float = CLOSE_GRACE_SECONDS) -> None:
+        _ = self._tasks.spawn(kept.channel.close(seconds), name=f"close {kept.address}")
+
+
+def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
+    return grpc.ssl_channel_credentials(
+        root_certificates=credential.authority,
+        private_key=credential.key,
+        certificate_chain=credential.certificate,
+    )
+
+
+def _task_failed(task: str, error: BaseException) -> None:
+    _log.warning("a task of the channels failed", task=task, exc_info=error)

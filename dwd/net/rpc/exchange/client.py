@@ -1,0 +1,220 @@
+"""Sends requests to one peer over one stream. A request costs a future and part of a message, but no task or timer.
+
+All requests of one turn of the event loop leave in one message. One timer per stream checks deadlines. A broken stream
+stays broken, and `dwd.net.rpc.exchange.links` opens the next.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import Generic, TypeAlias, TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
+from dwd.net.rpc.exchange.carrier import Codec, Message, Opened
+from dwd.net.rpc.exchange.core.client import NEVER, ClientCore, ClientLimits, Pending, State
+from dwd.net.rpc.exchange.watch import StallWatch
+from dwd.runtime.tasks import Tasks
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+T = TypeVar("T")
+
+STALL_SECONDS = 10.0
+"""A peer that reads nothing for this long is treated as gone."""
+SWEEP_SECONDS_MIN = 0.01
+"""The shortest interval between two checks of deadlines. A deadline may be noticed this much late."""
+
+Request: TypeAlias = Pending[Q, T, asyncio.Future[A]]
+Unanswered: TypeAlias = Callable[[Request[Q, T, A], DwError], DwError]
+Heard: TypeAlias = Callable[[Request[Q, T, A] | None], None]
+
+
+class RpcClient(Generic[Q, A, T, Message]):
+    """The client of one stream. It belongs to one event loop.
+
+    `connect` opens the carrier when `run` begins. `unanswered(request, why)` builds the error for a request without a
+    response, from its `sent` and `tag`. `heard`, if given, sees each response before the caller does, and gets None for
+    one that nobody awaits. `pause` returns the seconds for which requests are batched after a message.
+    """
+
+    def __init__(
+        self,
+        connect: Callable[[], Opened[Message]],
+        codec: Codec[Q, A, Message],
+        clock: Clock,
+        *,
+        unanswered: Unanswered[Q, T, A],
+        limits: ClientLimits | None = None,
+        heard: Heard[Q, T, A] | None = None,
+        stall_seconds: float = STALL_SECONDS,
+        pause: Callable[[], float] = float,
+    ) -> None:
+        self._connect, self._codec, self._clock = connect, codec, clock
+        self._unanswered, self._heard, self._pause = unanswered, heard, pause
+        self._loop = asyncio.get_running_loop()
+        self._core: ClientCore[Q, T, asyncio.Future[A]] = ClientCore(limits or ClientLimits())
+        self._over: asyncio.Future[DwError] = self._loop.create_future()
+        self._wake: asyncio.Future[None] | None = None
+        self._sweep: asyncio.TimerHandle | None = None
+        self._sweep_at = NEVER
+        self._watch = StallWatch(stall_seconds, self.end)
+        self._silent_looks = 0
+
+    @property
+    def ended(self) -> bool:
+        """Whether the stream is over."""
+        return self._over.done()
+
+    @property
+    def waiting(self) -> Iterable[Request[Q, T, A]]:
+        """The unanswered requests, oldest first. Cancelled ones are included until their responses arrive."""
+        return self._core.waiting
+
+    def ask(
+        self, request: Q, *, size: int, deadline: float, tag: T, answer_bytes: int = 0, purpose: int = 0
+    ) -> asyncio.Future[A]:
+        """Queues a request, and returns a future of its response or of the error that `unanswered` builds.
+
+        The window counts the request's `size` and the `answer_bytes` reserved for its response. If the future is
+        cancelled, an unsent request is never sent. Raises Busy, DeadlineExceeded, InvalidArgument or Unavailable
+        without queueing anything.
+        """
+        future: asyncio.Future[A] = self._loop.create_future()
+        now = self._clock.monotonic()
+        _ = self._core.ask(
+            request,
+            size=size,
+            answer_bytes=answer_bytes,
+            deadline=deadline,
+            now=now,
+            tag=tag,
+            waiter=future,
+            purpose=purpose,
+        )
+        if deadline < self._sweep_at:
+            self._sweep_later(deadline, now)
+        self._wake_up()
+        return future
+
+    def look(self) -> int:
+        """Returns how many calls in a row have found requests waiting, and no message since the call before."""
+        self._silent_looks = self._silent_looks + 1 if any(True for _ in self._core.waiting) else 0
+        return self._silent_looks
+
+    def give_up(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
+        """Fails the requests for which `chosen` returns true."""
+        self._fail(self._core.give_up(chosen), why)
+        self._end_if_finished()
+
+    def retire(self) -> None:
+        """Lets the stream end after its last response. No more requests follow."""
+        self._core.retire()
+        self._end_if_finished()
+
+    def end(self, reason: DwError) -> None:
+        """Aborts the stream, and fails all pending requests."""
+        if not self._over.done():
+            self._over.set_result(reason)
+        self._fail(self._core.break_off(), reason)
+        if self._sweep is not None:
+            self._sweep.cancel()
+        self._watch.stop()
+
+    async def run(self, tasks: Tasks) -> None:
+        """Runs the stream until it ends. The owner runs this as a task, and `tasks` gets a reader and a writer."""
+        reason: DwError = Unavailable("exchange.closed", "the connection to the node was closed")
+        carrier: Opened[Message] | None = None
+        started: list[asyncio.Task[None]] = []
+        try:
+            carrier = self._connect()
+            started = [
+                tasks.spawn(self._read(carrier), name="read"),
+                tasks.spawn(self._write(carrier), name="write"),
+            ]
+            reason = await self._over
+        except DwError as error:
+            reason = error
+        finally:
+            self.end(reason)
+            for task in started:
+                task.cancel()
+            if carrier is not None:
+                carrier.cut()
+
+    async def _read(self, carrier: Opened[Message]) -> None:
+        reason: DwError = Unavailable("exchange.lost", "the connection to the node broke")
+        try:
+            while (message := await carrier.read()) is not None:
+                self._deliver(message)
+        except DwError as error:
+            reason = error
+        finally:
+            self.end(reason)
+
+    def _deliver(self, message: Message) -> None:
+        core, heard, self._silent_looks = self._core, self._heard, 0
+        for correlation, answer, size in self._codec.split(message):
+            asked = core.answered(correlation, size)
+            if heard is not None:
+                heard(asked)
+            if asked is not None and not asked.waiter.done():
+                asked.waiter.set_result(answer)
+        if core.queued:
+            self._wake_up()
+        self._end_if_finished()
+
+    async def _write(self, carrier: Opened[Message]) -> None:
+        reason: DwError = Unavailable("exchange.lost", "the connection to the node broke")
+        core = self._core
+        try:
+            while True:
+                entries = core.take(self._clock.monotonic())
+                if entries:
+                    await self._watch.write(carrier, self._codec.join(entries))
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
+                else:
+                    self._end_if_finished()
+                    self._wake = self._loop.create_future()
+                    await self._wake
+        except DwError as error:
+            reason = error
+        finally:
+            self.end(reason)
+
+    def _wake_up(self) -> None:
+        wake, self._wake = self._wake, None
+        if wake is not None and not wake.done():
+            wake.set_result(None)
+
+    def _sweep_later(self, at: float, now: float) -> None:
+        if self._sweep is not None:
+            self._sweep.cancel()
+        self._sweep_at = at
+        self._sweep = self._loop.call_later(max(at - now, SWEEP_SECONDS_MIN), self._sweep_now)
+
+    def _sweep_now(self) -> None:
+        self._sweep, self._sweep_at = None, NEVER
+        now = self._clock.monotonic()
+        late = self._core.expire(now)
+        self._fail(late, DeadlineExceeded("exchange.deadline", "the node did not answer in time"))
+        if self._core.next_deadline != NEVER:
+            self._sweep_later(self._core.next_deadline, now)
+        if late:
+            self._wake_up()
+        self._end_if_finished()
+
+    def _fail(self, requests: Iterable[Request[Q, T, A]], why: DwError) -> None:
+        for asked in requests:
+            if not asked.waiter.done():
+                asked.waiter.set_exception(self._unanswered(asked, why))
+
+    def _end_if_finished(self) -> None:
+        if self._core.finished:
+            self.end(Unavailable("exchange.retired", "the stream was retired"))
+
+    @property
+    def state(self) -> State:
+        return self._core.state

@@ -1,0 +1,240 @@
+"""The client's state of a stream: queues requests, matches responses to them, and fails them if the stream breaks.
+
+Invariants: every accepted request completes once, by its response, its deadline, `give_up` or the end of the stream;
+requests in flight and the bytes reserved for their responses never exceed `window_bytes`, except for a single larger
+request; a cancelled request is not sent.
+
+The stream ends with a protocol error if the peer answers a request that was never sent, or returns more bytes than
+requested. A late or duplicate response is dropped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from enum import Enum
+from typing import Generic, Protocol, TypeVar
+
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, InvalidArgument, Unavailable
+from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
+from dwd.base.units import MIB
+from dwd.net.rpc.exchange.core.outbox import Outbox
+
+Q = TypeVar("Q")
+T = TypeVar("T")
+W = TypeVar("W", bound="Waiter")
+
+NEVER = float("inf")
+
+
+class Waiter(Protocol):
+    """Whoever waits for an answer: an asyncio future in the daemon."""
+
+    def done(self) -> bool:
+        """Whether nobody waits any more."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientLimits:
+    """The limits of one stream. Beyond the first two, callers get Busy. Beyond the third, requests wait."""
+
+    waiting_max: int = 4_096
+    """Requests without an answer."""
+    queued_bytes_max: int = 32 * MIB
+    """Requests that wait to be sent."""
+    window_bytes: int = 64 * MIB
+    """The bytes of sent requests, plus those reserved for their responses."""
+    bundle_bytes: int = CHUNK_BYTES
+    """A message is closed once it holds this much."""
+    answer_slack_bytes: int | None = None
+    """How far a response may exceed `answer_bytes`, for headers and errors. None means no limit."""
+
+    @property
+    def request_bytes_max(self) -> int:
+        return MESSAGE_BYTES_MAX - self.bundle_bytes - MIB // 4
+
+
+@dataclass(slots=True, eq=False)
+class Pending(Generic[Q, T, W]):
+    """A request that awaits its response. `tag` is the caller's context for reporting a failure."""
+
+    correlation: int
+    request: Q
+    size: int
+    answer_bytes: int
+    deadline: float
+    tag: T
+    waiter: W
+    sent_at: float = NEVER
+    """When it was handed to the carrier; NEVER before that."""
+
+    @property
+    def sent(self) -> bool:
+        return self.sent_at != NEVER
+
+
+class State(Enum):
+    OPEN = "open"
+    RETIRED = "retired"
+    """No more requests follow. The stream ends after its last response."""
+    BROKEN = "broken"
+
+
+class ClientCore(Generic[Q, T, W]):
+    """One stream to one peer. Times are seconds of one monotonic clock."""
+
+    def __init__(self, limits: ClientLimits) -> None:
+        self._limits = limits
+        self._state = State.OPEN
+        self._outbox: Outbox[Pending[Q, T, W]] = Outbox(
+            entries_max=limits.waiting_max, bytes_max=limits.queued_bytes_max
+        )
+        self._waiting: dict[int, Pending[Q, T, W]] = {}
+        self._next = 1
+        self._under_way = 0
+        self.next_deadline = NEVER
+        """No request expires before it. Call `expire` then."""
+
+    @property
+    def state(self) -> State:
+        return self._state
+
+    @property
+    def waiting(self) -> Iterable[Pending[Q, T, W]]:
+        """The unanswered requests, oldest first."""
+        return self._waiting.values()
+
+    @property
+    def waiting_count(self) -> int:
+        return len(self._waiting)
+
+    @property
+    def under_way_bytes(self) -> int:
+        """The bytes of sent requests, plus those reserved for their responses."""
+        return self._under_way
+
+    @property
+    def queued(self) -> int:
+        """Requests that wait to be sent."""
+        return self._outbox.entries
+
+    @property
+    def finished(self) -> bool:
+        """Whether the stream may end, because no request is pending and none will follow."""
+        return self._state is State.RETIRED and not self._waiting
+
+    def ask(
+        self,
+        request: Q,
+        *,
+        size: int,
+        answer_bytes: int,
+        deadline: float,
+        now: float,
+        tag: T,
+        waiter: W,
+        purpose: int = 0,
+    ) -> Pending[Q, T, W]:
+        """Queues a request. Raises Busy, DeadlineExceeded, InvalidArgument (larger than a message) or Unavailable (the
+        stream has ended) without queueing it.
+        """
+        if self._state is not State.OPEN:
+            raise Unavailable("exchange.over", "the stream to the node has ended")
+        if deadline <= now:
+            raise DeadlineExceeded("exchange.deadline", "no time was left to ask another node")
+        if len(self._waiting) >= self._limits.waiting_max or not self._outbox.has_room(size):
+            raise Busy("exchange.busy", f"{len(self._waiting)} requests wait for one node", hint="try again later")
+        if size > self._limits.request_bytes_max:
+            raise InvalidArgument("exchange.too_large", f"a request of {size} bytes does not fit a message")
+        correlation = self._next
+        self._next = correlation + 1
+        asked = Pending(correlation, request, size, answer_bytes, deadline, tag, waiter)
+        self._waiting[correlation] = asked
+        self._outbox.add(asked, size, purpose)
+        self.next_deadline = min(self.next_deadline, deadline)
+        return asked
+
+    def take(self, now: float) -> list[tuple[int, Q]]:
+        """Returns the next message's requests and marks them sent. Returns none if the window is full or none wait."""
+        taken: list[tuple[int, Q]] = []
+        while self._outbox.entries and not taken:
+            if self._fill(taken, now):
+                break
+        return taken
+
+    def _fill(self, taken: list[tuple[int, Q]], now: float) -> bool:
+        """Takes the sendable requests of one purpose, and returns whether the window is full."""
+        outbox, limits, waiting = self._outbox, self._limits, self._waiting
+        queue = outbox.turn()
+        size = 0
+        while queue and size < limits.bundle_bytes:
+            asked = queue[0][0]
+            if asked.correlation not in waiting:
+                _ = outbox.pop(queue)
+                continue
+            if asked.waiter.done():
+                _ = outbox.pop(queue)
+                del waiting[asked.correlation]
+                continue
+            weight = asked.size + asked.answer_bytes
+            if self._under_way and self._under_way + weight > limits.window_bytes:
+                return True
+            _ = outbox.pop(queue)
+            self._under_way += weight
+            asked.sent_at = now
+            size += asked.size
+            taken.append((asked.correlation, asked.request))
+        return False
+
+    def answered(self, correlation: int, size: int) -> Pending[Q, T, W] | None:
+        """Returns the request that a response belongs to, if still pending. Raises Corrupt on a protocol error."""
+        asked = self._waiting.get(correlation)
+        if asked is None:
+            if correlation >= self._next:
+                raise Corrupt("exchange.never_asked", "the node answered a request that was never made")
+            return None
+        if asked.sent_at == NEVER:
+            raise Corrupt("exchange.never_sent", "the node answered a request that was not sent")
+        slack = self._limits.answer_slack_bytes
+        if slack is not None and size > asked.answer_bytes + slack:
+            raise Corrupt(
+                "exchange.window_violated", f"the node answered {size} bytes where {asked.answer_bytes} were asked for"
+            )
+        self._settle(asked)
+        return asked
+
+    def expire(self, now: float) -> list[Pending[Q, T, W]]:
+        """Removes the requests whose deadline has passed, and returns those that were not cancelled."""
+        return self._drop(lambda asked: asked.deadline <= now or (asked.sent_at == NEVER and asked.waiter.done()))
+
+    def give_up(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
+        """Removes the requests for which `chosen` is true, and returns them as `expire` does."""
+        return self._drop(lambda asked: not asked.waiter.done() and chosen(asked))
+
+    def retire(self) -> None:
+        """Notes that no more requests follow. `finished` becomes true after the last response."""
+        if self._state is State.OPEN:
+            self._state = State.RETIRED
+
+    def break_off(self) -> list[Pending[Q, T, W]]:
+        """Ends the stream, and returns the requests still awaited. The peer may have seen those that are `sent`."""
+        self._state = State.BROKEN
+        left = [asked for asked in self._waiting.values() if not asked.waiter.done()]
+        self._waiting.clear()
+        _ = self._outbox.clear()
+        self._under_way = 0
+        self.next_deadline = NEVER
+        return left
+
+    def _drop(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
+        dropped = [asked for asked in self._waiting.values() if chosen(asked)]
+        for asked in dropped:
+            self._settle(asked)
+        self.next_deadline = min((asked.deadline for asked in self._waiting.values()), default=NEVER)
+        return [asked for asked in dropped if not asked.waiter.done()]
+
+    def _settle(self, asked: Pending[Q, T, W]) -> None:
+        del self._waiting[asked.correlation]
+        if asked.sent_at != NEVER:
+            self._under_way -= asked.size + asked.answer_bytes

@@ -1,0 +1,175 @@
+"""The server's state of a stream: decides which requests may start, and queues their responses.
+
+One window bounds the memory that a peer can occupy: unanswered requests, the bytes reserved for their responses, and
+unsent responses. While it is full, no request starts and nothing is read. So a peer that does not read its responses
+blocks only itself.
+
+Invariants: requests start in arrival order; at most `window_bytes` are held, except for a single larger request and for
+one message that is read before the window is seen to be full; each request is answered once, whatever its outcome.
+
+The stream ends with a protocol error if the peer reuses the correlation id of a running request.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum
+from typing import Generic, TypeVar
+
+from dwd.base.errors import Corrupt
+from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
+from dwd.base.units import MIB
+
+R = TypeVar("R")
+A = TypeVar("A")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerLimits:
+    """Bounds of one stream; past `requests_max` requests are refused, past `window_bytes` the peer is not read."""
+
+    requests_max: int = 4_096
+    """Requests being carried out or waiting for that."""
+    window_bytes: int = 64 * MIB
+    bundle_bytes: int = CHUNK_BYTES
+    """A message is closed once it holds this much."""
+
+    @property
+    def answer_bytes_max(self) -> int:
+        return MESSAGE_BYTES_MAX - self.bundle_bytes - MIB // 4
+
+
+@dataclass(slots=True, eq=False)
+class Call(Generic[R]):
+    """A request of the peer. `answer_bytes` are reserved for its response."""
+
+    correlation: int
+    request: R
+    size: int
+    answer_bytes: int
+    answered: bool = False
+
+
+class State(Enum):
+    OPEN = "open"
+    FINISHING = "finishing"
+    """The peer sends no more requests. The stream ends after the last response."""
+    ENDED = "ended"
+
+
+class ServerCore(Generic[R, A]):
+    """One stream of one peer."""
+
+    def __init__(self, limits: ServerLimits) -> None:
+        self._limits = limits
+        self._state = State.OPEN
+        self._backlog: deque[Call[R]] = deque()
+        self._open: dict[int, Call[R]] = {}
+        """Requests without an answer, those of the backlog too."""
+        self._answers: deque[tuple[int, A, int]] = deque()
+        self._held = 0
+        self._sending: int | None = None
+        """Bytes of the message that the carrier has not taken yet; None: there is none."""
+
+    @property
+    def state(self) -> State:
+        return self._state
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory that the peer now occupies on this node."""
+        return self._held
+
+    @property
+    def open_calls(self) -> int:
+        """Requests without an answer."""
+        return len(self._open)
+
+    @property
+    def listening(self) -> bool:
+        """Whether the next message may be read."""
+        return self._state is State.OPEN and not self._backlog and self._held < self._limits.window_bytes
+
+    @property
+    def finished(self) -> bool:
+        """Whether the stream may end: the peer asks nothing more and every answer was sent."""
+        if self._state is State.OPEN:
+            return False
+        return self._state is State.ENDED or not (self._open or self._answers or self._sending is not None)
+
+    def received(self, requests: Sequence[tuple[int, R, int, int]]) -> list[Call[R]]:
+        """Accepts one message's requests as (correlation, request, bytes, bytes reserved for the response). Returns
+        those beyond the limit, which the caller must refuse. Raises Corrupt.
+        """
+        refused: list[Call[R]] = []
+        for correlation, request, size, answer_bytes in requests:
+            if correlation in self._open:
+                raise Corrupt("exchange.asked_twice", "the node uses one correlation for two requests")
+            if len(self._open) >= self._limits.requests_max:
+                call = Call(correlation, request, size, 0)
+                refused.append(call)
+            else:
+                call = Call(correlation, request, size, answer_bytes)
+                self._backlog.append(call)
+            self._open[correlation] = call
+            self._held += size
+        return refused
+
+    def start(self) -> list[Call[R]]:
+        """Returns the requests to start now: the oldest waiting ones whose responses fit the window."""
+        started: list[Call[R]] = []
+        backlog, window = self._backlog, self._limits.window_bytes
+        others = bool(self._answers) or self._sending is not None or len(self._open) > len(backlog)
+        while backlog:
+            call = backlog[0]
+            if others and self._held + call.answer_bytes > window:
+                break
+            others = True
+            _ = backlog.popleft()
+            self._held += call.answer_bytes
+            started.append(call)
+        return started
+
+    def answer(self, call: Call[R], answer: A, size: int) -> bool:
+        """Queues a response. Drops it and returns False if the request was answered before or the stream has ended."""
+        if call.answered or self._state is State.ENDED:
+            return False
+        call.answered = True
+        del self._open[call.correlation]
+        self._held += size - call.size - call.answer_bytes
+        self._answers.append((call.correlation, answer, size))
+        return True
+
+    def take(self) -> list[tuple[int, A]]:
+        """Returns the responses of the next message. Call `sent` when the carrier has accepted it."""
+        taken: list[tuple[int, A]] = []
+        size = 0
+        answers, bundle_bytes = self._answers, self._limits.bundle_bytes
+        while answers and size < bundle_bytes:
+            correlation, answer, weight = answers.popleft()
+            taken.append((correlation, answer))
+            size += weight
+        if taken:
+            self._sending = size + (self._sending or 0)
+        return taken
+
+    def sent(self) -> None:
+        """Releases the window bytes of what `take` returned."""
+        self._held -= self._sending or 0
+        self._sending = None
+
+    def finish(self) -> None:
+        """Notes that the peer sends no more requests."""
+        if self._state is State.OPEN:
+            self._state = State.FINISHING
+
+    def end(self) -> None:
+        """Ends the stream. Open requests are never answered."""
+        self._state = State.ENDED
+        self._backlog.clear()
+        self._open.clear()
+        self._answers.clear()
+        self._held = 0
+        self._sending = None

@@ -1,0 +1,142 @@
+"""gRPC streams as carriers: of a call to another node, of a call of another node, and of messages one way only.
+
+Messages are whatever the method's serializers take: bytes where it has none.
+
+Hazard: gRPC raises CancelledError also when it was the peer who cancelled the call; only the task knows which it was.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Generic
+
+import grpc
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.net.rpc.errors import translate
+from dwd.net.rpc.exchange.carrier import Message
+
+if TYPE_CHECKING:  # generic in the stubs only
+    StreamStream = grpc.aio.StreamStreamCall[Any, Any]
+    StreamUnary = grpc.aio.StreamUnaryCall[Any, Any]
+    Context = grpc.aio.ServicerContext[Any, Any]
+
+_ENDS = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, asyncio.CancelledError)
+
+
+class _Outgoing(Generic[Message]):
+    """The sending half of a call to another node."""
+
+    def __init__(self, call: StreamStream | StreamUnary) -> None:
+        self._call: Any = call
+        self._has_written = False
+
+    async def connected(self, seconds: float) -> None:
+        """Return once there is a connection. Raises Unavailable when there is none in time."""
+        try:
+            await self._connecting(_translated(self._call.wait_for_connection()), seconds)
+        except BaseException:
+            self.cut()
+            raise
+
+    async def write(self, message: Message) -> None:
+        try:
+            if self._has_written:
+                await self._call.write(message)
+            else:
+                await self._connecting(self._call.write(message), None)
+                self._has_written = True
+        except _ENDS as error:
+            raise _unwritten(error) from error
+
+    async def finish(self) -> None:
+        await _translated(self._call.done_writing())
+
+    def cut(self) -> None:
+        _ = self._call.cancel()
+
+    async def _connecting(self, step: Awaitable[object], seconds: float | None) -> None:
+        """Awaits a step that needs the connection. gRPC does not wake it when the channel closes in its handshake."""
+        limit = asyncio.timeout(seconds)
+
+        def ended(_: object) -> None:
+            if self._call.cancelled():
+                with suppress(RuntimeError):  # the wait is over
+                    limit.reschedule(0)
+
+        try:
+            async with limit:
+                self._call.add_done_callback(ended)
+                _ = await step
+        except TimeoutError as error:
+            raise Unavailable("rpc.unreachable", "no connection to the node came about in time") from error
+
+
+class GrpcStream(_Outgoing[Message]):
+    """A call to another node whose messages go both ways."""
+
+    async def read(self) -> Message | None:
+        try:
+            message: Any = await self._call.read()
+        except _ENDS as error:
+            raise _ended(error) from error
+        return None if message is grpc.aio.EOF else message
+
+
+class GrpcOneWay(_Outgoing[Message]):
+    """A call to another node that only says something: the peer answers nothing until it has ended the stream."""
+
+    async def read(self) -> Message | None:
+        _ = await _translated(self._call)
+        return None
+
+
+class GrpcServed(Generic[Message]):
+    """A call of another node, inside its handler; it is over when the handler returns or raises.
+
+    Hazard: gRPC sends the end of a call after what was written before it. A peer that reads nothing at all is not told,
+    and the call lingers in gRPC, with one message, as long as the connection lasts.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def read(self) -> Message | None:
+        try:
+            message: Any = await self._context.read()
+        except _ENDS as error:
+            raise _ended(error) from error
+        return None if message is grpc.aio.EOF else message
+
+    async def write(self, message: Message) -> None:
+        try:
+            await self._context.write(message)
+        except _ENDS as error:
+            raise _unwritten(error) from error
+
+
+async def _translated(step: Awaitable[Any]) -> Any:
+    try:
+        return await step
+    except _ENDS as error:
+        raise _ended(error) from error
+
+
+def _ended(error: BaseException) -> BaseException:
+    """What the end of a call means to whoever reads or writes; a cancelled task stays cancelled."""
+    if isinstance(error, asyncio.CancelledError):
+        task = asyncio.current_task()
+        if task is not None and task.cancelling():
+            return error
+        return Unavailable("rpc.cancelled", "the call was cancelled")
+    if isinstance(error, grpc.RpcError):
+        return translate(error, sent=False)
+    return Unavailable("rpc.over", f"the call is over: {error}")
+
+
+def _unwritten(error: BaseException) -> BaseException:
+    """As `_ended`; a call that ended under a write has no word of its own for that."""
+    ended = _ended(error)
+    return Unavailable("rpc.over", ended.message) if type(ended) is DwError else ended

@@ -1,0 +1,169 @@
+"""Sends one-way messages to a peer, in order and at most once, over a stream that is reopened when it breaks.
+
+Invariants: queued messages leave in order, once or not at all; those queued while the stream is down are dropped,
+because the caller sends them again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.units import MIB
+from dwd.net.rpc.exchange.carrier import Message, Opened
+from dwd.net.rpc.exchange.core.outbox import Outbox
+from dwd.net.rpc.exchange.watch import StallWatch
+from dwd.runtime.tasks import Tasks
+
+P = TypeVar("P")
+
+BACKOFF_SECONDS = (0.02, 0.05, 0.1, 0.2)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SenderLimits:
+    """The limits of the send queue. Messages beyond them are dropped."""
+
+    queued_max: int = 4_096
+    queued_bytes_max: int = 16 * MIB
+    bundle_bytes: int = 4 * MIB
+    """A message is closed once it holds this much."""
+    stall_seconds: float = 5.0
+    """A peer that reads nothing for this long is treated as gone."""
+    finish_seconds: float = 0.2
+    """How long closing a stream may delay its successor on another route."""
+
+
+class OneWaySender(Generic[P, Message]):
+    """The sender to one peer. It belongs to one event loop.
+
+    `connect` opens a carrier, `join` builds a message from queued items, and `moved` returns whether the peer's route
+    has changed. `broken` is called whenever the stream breaks or cannot be opened, with the reason and the number of
+    items dropped. `pause` returns the seconds for which items are batched after a message.
+    """
+
+    def __init__(
+        self,
+        connect: Callable[[], Awaitable[Opened[Message]]],
+        join: Callable[[Sequence[P]], Message],
+        *,
+        moved: Callable[[], bool],
+        broken: Callable[[DwError, int], None],
+        pause: Callable[[], float] = float,
+        limits: SenderLimits | None = None,
+    ) -> None:
+        self._connect, self._join = connect, join
+        self._moved, self._broken, self._pause = moved, broken, pause
+        self._limits = limits or SenderLimits()
+        self._loop = asyncio.get_running_loop()
+        self._outbox: Outbox[P] = Outbox(entries_max=self._limits.queued_max, bytes_max=self._limits.queued_bytes_max)
+        self._urged = False
+        self._wake = asyncio.Event()
+        self._carrier: Opened[Message] | None = None
+        self._over: DwError | None = None
+        """Why the current carrier ended."""
+
+    @property
+    def queued(self) -> int:
+        """The number of items that wait to be sent."""
+        return self._outbox.entries
+
+    def tell(self, parcel: P, size: int, purpose: int = 0) -> bool:
+        """Queues an item of about `size` bytes. Drops it and returns False if the queue is full."""
+        if not self._outbox.has_room(size):
+            return False
+        self._outbox.add(parcel, size, purpose)
+        self._wake.set()
+        return True
+
+    def urge(self) -> None:
+        """Sends a message even if the queue is empty."""
+        self._urged = True
+        self._wake.set()
+
+    async def run(self, tasks: Tasks) -> None:
+        """Keeps the stream open while there is something to send. The owner runs this as a task, and cancels it."""
+        failures = 0
+        while True:
+            await self._wake.wait()
+            reason: DwError
+            self._carrier, self._over = None, None
+            try:
+                self._carrier = await self._connect()
+                failures = 0
+                if await self._pump(self._carrier, tasks):
+                    continue
+                reason = self._over or Unavailable("exchange.lost", "the connection to the node broke")
+            except DwError as error:
+                reason = self._over or error
+            self._drop(reason)
+            await asyncio.sleep(BACKOFF_SECONDS[min(failures, len(BACKOFF_SECONDS) - 1)])
+            failures += 1
+
+    async def _pump(self, carrier: Opened[Message], tasks: Tasks) -> bool:
+        """Sends until the stream ends, and returns whether it ended because the route changed. In that case all sent
+        items have arrived, and the queued ones go to the next stream.
+        """
+        watch = StallWatch(self._limits.stall_seconds, lambda reason: self._end(carrier, reason))
+        reading = tasks.spawn(self._read(carrier), name="read")
+        try:
+            while self._over is None:
+                if not self._outbox.entries and not self._urged:
+                    self._wake.clear()
+                    await self._wake.wait()
+                elif self._moved():
+                    await self._finish(carrier, reading)
+                    return True
+                else:
+                    await watch.write(carrier, self._take())
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
+            return self._moved()
+        finally:
+            watch.stop()
+            reading.cancel()
+            carrier.cut()
+
+    async def _read(self, carrier: Opened[Message]) -> None:
+        """Waits for the stream to end. The peer sends nothing."""
+        reason: DwError = Unavailable("exchange.lost", "the node ended the stream")
+        try:
+            while await carrier.read() is not None:
+                pass
+        except DwError as error:
+            reason = error
+        finally:
+            self._end(carrier, reason)
+
+    def _end(self, carrier: Opened[Message], reason: DwError) -> None:
+        """The end of an earlier carrier may be noticed while the next is in use."""
+        carrier.cut()
+        if carrier is self._carrier and self._over is None:
+            self._over = reason
+            self._wake.set()
+
+    async def _finish(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
+        """Waits briefly for the peer to read everything. The caller sends again what is lost."""
+        with contextlib.suppress(DwError, TimeoutError):
+            async with asyncio.timeout(self._limits.finish_seconds):
+                await carrier.finish()
+                _ = await asyncio.wait({reading})
+
+    def _take(self) -> Message:
+        outbox = self._outbox
+        self._urged = False
+        parcels: list[P] = []
+        before = outbox.bytes
+        queue = outbox.turn()
+        while queue and before - outbox.bytes < self._limits.bundle_bytes:
+            parcels.append(outbox.pop(queue))
+        return self._join(parcels)
+
+    def _drop(self, reason: DwError) -> None:
+        dropped = self._outbox.clear()
+        self._wake.clear()
+        self._broken(reason, dropped)

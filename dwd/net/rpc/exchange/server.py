@@ -1,0 +1,210 @@
+"""Serves one peer over one stream. Requests run concurrently, and responses are sent as they become ready.
+
+All responses of one turn of the event loop leave in one message. A request costs no task unless its handler starts one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Generic, Protocol, TypeVar
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.net.rpc.exchange.carrier import Carrier, Codec, Message
+from dwd.net.rpc.exchange.core.server import Call, ServerCore, ServerLimits
+from dwd.net.rpc.exchange.watch import StallWatch
+from dwd.runtime.tasks import Tasks
+
+R = TypeVar("R")
+A = TypeVar("A")
+F = TypeVar("F")
+R_contra = TypeVar("R_contra", contravariant=True)
+
+STALL_SECONDS = 30.0
+"""A peer that takes no answers for this long is treated as gone."""
+
+
+class Rules(Protocol[R_contra, A]):
+    """What a stream has to know of the requests it carries."""
+
+    def answer_bytes(self, request: R_contra) -> int:
+        """How many bytes to reserve for the answer. Never raises: what cannot be read will be refused."""
+        ...
+
+    def size(self, answer: A) -> int: ...
+
+    def refusal(self, request: R_contra, error: Exception) -> A:
+        """The answer to a request that failed so."""
+        ...
+
+    def too_many(self) -> DwError:
+        """The error of a request beyond `ServerLimits.requests_max`."""
+        ...
+
+
+class ServerStream(Generic[R, A, Message]):
+    """Serves one stream. `handler(calls, stream)` receives the requests that may start, in order. It answers each once,
+    now or later, by `answer`, `fail`, `answer_from` or `carry_out`. If it returns an awaitable, reading waits for that,
+    which gives back-pressure. `pause` returns the seconds for which responses are batched after a message.
+    """
+
+    def __init__(
+        self,
+        carrier: Carrier[Message],
+        codec: Codec[A, R, Message],
+        rules: Rules[R, A],
+        handler: Callable[[Sequence[Call[R]], ServerStream[R, A, Message]], Awaitable[None] | None],
+        *,
+        limits: ServerLimits | None = None,
+        stall_seconds: float = STALL_SECONDS,
+        pause: Callable[[], float] = float,
+    ) -> None:
+        self._carrier, self._codec, self._rules, self._handler = carrier, codec, rules, handler
+        self._pause = pause
+        self._loop = asyncio.get_running_loop()
+        self._limits = limits or ServerLimits()
+        self._core: ServerCore[R, A] = ServerCore(self._limits)
+        self._over: asyncio.Future[DwError | None] = self._loop.create_future()
+        self._made: asyncio.Future[None] | None = None
+        self._room: asyncio.Future[None] | None = None
+        self._watch = StallWatch(stall_seconds, self._end)
+        self._tasks: Tasks | None = None
+
+    @property
+    def held_bytes(self) -> int:
+        """What the peer makes this node hold now."""
+        return self._core.held_bytes
+
+    async def run(self, tasks: Tasks) -> None:
+        """Serve until the peer has finished and has all answers. Raises the error the stream broke by. `tasks` belongs
+        to this stream, and is closed by its owner when this returns: requests being carried out end with it.
+        """
+        self._tasks = tasks
+        _ = tasks.spawn(self._read(), name="read")
+        _ = tasks.spawn(self._write(), name="write")
+        try:
+            reason = await self._over
+        finally:
+            self._end(None)
+        if reason is not None:
+            raise reason
+
+    def answer(self, call: Call[R], answer: A) -> None:
+        """Answer a request; another answer to it, and one to a stream that is over, is dropped."""
+        size = self._rules.size(answer)
+        if size > self._limits.answer_bytes_max:
+            too_large = Unavailable("exchange.answer_too_large", f"an answer of {size} bytes does not fit a message")
+            answer = self._rules.refusal(call.request, too_large)
+            size = self._rules.size(answer)
+        if self._core.answer(call, answer, size):
+            self._wake_writer()
+
+    def fail(self, call: Call[R], error: Exception) -> None:
+        """Answer with a refusal."""
+        self.answer(call, self._rules.refusal(call.request, error))
+
+    def answer_from(self, call: Call[R], result: asyncio.Future[F], made: Callable[[F], A]) -> None:
+        """Answer with what `made` makes of a future's result, once it has one, or refuse with its error."""
+
+        def done(future: asyncio.Future[F]) -> None:
+            if future.cancelled():
+                self.fail(call, Unavailable("exchange.cancelled", "the request was cut off"))
+                return
+            error = future.exception()
+            if error is None:
+                self.answer(call, made(future.result()))
+            elif isinstance(error, Exception):
+                self.fail(call, error)
+            else:
+                self._end(Unavailable("exchange.stopping", "the node is stopping"))
+
+        result.add_done_callback(done)
+
+    def carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
+        """Answer with what `work` returns, called in a task of its own, or refuse with its error."""
+        if self._tasks is None:
+            return
+        try:
+            _ = self._tasks.spawn(self._carry_out(call, work), name="request")
+        except DwError as error:
+            self.fail(call, error)
+
+    async def _carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
+        try:
+            answer = await work()
+        except Exception as error:  # noqa: BLE001 - the edge: the peer must get an answer
+            self.fail(call, error)
+        else:
+            self.answer(call, answer)
+
+    async def _read(self) -> None:
+        reason: DwError | None = Unavailable("exchange.lost", "the connection to the node broke")
+        core = self._core
+        try:
+            while (message := await self._carrier.read()) is not None:
+                for call in core.received(self._weighed(message)):
+                    self.fail(call, self._rules.too_many())
+                await self._start()
+            core.finish()
+            reason = None
+        except DwError as error:
+            reason = error
+        finally:
+            if reason is not None or core.finished:
+                self._end(reason)
+
+    def _weighed(self, message: Message) -> list[tuple[int, R, int, int]]:
+        reserve = self._rules.answer_bytes
+        return [(number, request, size, reserve(request)) for number, request, size in self._codec.split(message)]
+
+    async def _start(self) -> None:
+        """Have carried out what there is room for, until more may be read."""
+        core = self._core
+        while True:
+            calls = core.start()
+            if calls:
+                held_up = self._handler(calls, self)
+                if held_up is not None:
+                    await held_up
+            if core.listening:
+                return
+            if not calls:
+                self._room = self._loop.create_future()
+                await self._room
+
+    async def _write(self) -> None:
+        reason: DwError | None = Unavailable("exchange.lost", "the connection to the node broke")
+        core = self._core
+        try:
+            while not core.finished:
+                answers = core.take()
+                if answers:
+                    await self._watch.write(self._carrier, self._codec.join(answers))
+                    core.sent()
+                    self._wake_reader()
+                    if seconds := self._pause():
+                        await asyncio.sleep(seconds)
+                else:
+                    self._made = self._loop.create_future()
+                    await self._made
+            reason = None
+        except DwError as error:
+            reason = error
+        finally:
+            self._end(reason)
+
+    def _wake_writer(self) -> None:
+        made, self._made = self._made, None
+        if made is not None and not made.done():
+            made.set_result(None)
+
+    def _wake_reader(self) -> None:
+        room, self._room = self._room, None
+        if room is not None and not room.done():
+            room.set_result(None)
+
+    def _end(self, reason: DwError | None) -> None:
+        if not self._over.done():
+            self._over.set_result(reason)
+        self._core.end()
+        self._watch.stop()

@@ -1,0 +1,45 @@
+"""Noticing a peer that takes nothing: one timer a stream, not one a message."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from dwd.base.errors import Unavailable
+from dwd.net.rpc.exchange.carrier import Carrier, Message
+
+
+class StallWatch:
+    """`stalled` is called once with the reason when one write has lasted for `seconds`."""
+
+    def __init__(self, seconds: float, stalled: Callable[[Unavailable], None]) -> None:
+        self._seconds, self._stalled = seconds, stalled
+        self._loop = asyncio.get_running_loop()
+        self._since: float | None = None
+        self._timer: asyncio.TimerHandle | None = None
+
+    async def write(self, carrier: Carrier[Message], message: Message) -> None:
+        """Write as the carrier does, watched."""
+        self._since = self._loop.time()
+        if self._timer is None:
+            self._timer = self._loop.call_later(self._seconds, self._look)
+        try:
+            await carrier.write(message)
+        finally:
+            self._since = None
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _look(self) -> None:
+        """Runs once in `seconds` at most; the next write after it asks for another look."""
+        self._timer = None
+        since = self._since
+        if since is None:
+            return
+        left = since + self._seconds - self._loop.time()
+        if left > 0:
+            self._timer = self._loop.call_later(left, self._look)
+            return
+        self._stalled(Unavailable("exchange.peer_stalled", f"the node has taken nothing for {self._seconds:g} s"))

@@ -1,0 +1,96 @@
+"""The gRPC settings of both sides, in one place because they only make sense together.
+
+* A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
+  idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
+  fires, a lost ping then counts only after ping_timeout_ms, a minute by default.
+* Messages are bounded by MESSAGE_BYTES_MAX both ways.
+* HTTP/2 frame sizes, windows and write buffers stay gRPC's own: larger ones made no difference that could be measured.
+* The server closes connections past its limit as it accepts them, and those whose handshake takes longer than
+  HANDSHAKE_MS (gRPC: two minutes). It knows no limit per address; a peer has shown its certificate before it can send
+  anything, and calls are limited per peer (`dwd.net.rpc.live`).
+* Connections never go through a proxy named in the environment, and never share a port with a second daemon.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.errors import InvariantViolation
+from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
+from dwd.base.units import KIB
+
+PING_MS = 1_000
+PING_TIMEOUT_MS = 2_000
+PING_INTERVAL_ALLOWED_MS = 500
+BACKOFF_FIRST_MS = 100
+BACKOFF_MAX_MS = 200
+"""Between two attempts to reach a node that is down: so soon others speak to one that starts, and it serves."""
+RESOLVE_MS = 1_000
+"""A host name may mean another machine a moment later: a connection that fails has it looked up again so soon. gRPC's
+own pause is half a minute.
+"""
+CONNECT_MS = 2_000
+"""How long one attempt to connect (TCP and TLS) may take; gRPC derives it from its minimal back-off."""
+METADATA_BYTES_MAX = 16 * KIB
+HANDSHAKE_MS = 10_000
+
+if not PING_INTERVAL_ALLOWED_MS < PING_MS:
+    raise InvariantViolation("the server must allow the pings that clients send")
+if not CHUNK_BYTES < MESSAGE_BYTES_MAX:
+    raise InvariantViolation("a chunk must fit one message")
+
+Options = Sequence[tuple[str, int | str]]
+
+_BOTH: tuple[tuple[str, int | str], ...] = (
+    ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
+    ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
+    ("grpc.max_metadata_size", METADATA_BYTES_MAX),
+    ("grpc.keepalive_time_ms", PING_MS),
+    ("grpc.keepalive_timeout_ms", PING_TIMEOUT_MS),
+    ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),
+    ("grpc.keepalive_permit_without_calls", 1),
+    ("grpc.http2.max_pings_without_data", 0),
+)
+_WIDE_AREA: tuple[tuple[str, int | str], ...] = (
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 60_000),
+    ("grpc.http2.ping_timeout_ms", 60_000),
+    ("grpc.min_reconnect_backoff_ms", 5_000),
+    ("grpc.max_reconnect_backoff_ms", 1_000),
+)
+"""Between regions. On a slow link a ping waits behind megabytes in the buffers of TCP."""
+
+
+def server_options(*, streams_per_connection: int, connections_max: int, wide_area: bool = False) -> Options:
+    options = (
+        *_BOTH,
+        ("grpc.so_reuseport", 0),
+        ("grpc.max_concurrent_streams", streams_per_connection),
+        ("grpc.max_allowed_incoming_connections", connections_max),
+        ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS),
+        ("grpc.http2.min_recv_ping_interval_without_data_ms", PING_INTERVAL_ALLOWED_MS),
+        ("grpc.http2.max_ping_strikes", 0),
+    )
+    return _widened(options) if wide_area else options
+
+
+def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
+    """`server_name` is the name the peer's certificate must carry, whatever address it is reached by."""
+    options = (
+        *_BOTH,
+        ("grpc.ssl_target_name_override", server_name),
+        ("grpc.default_authority", server_name),
+        ("grpc.initial_reconnect_backoff_ms", BACKOFF_FIRST_MS),
+        ("grpc.min_reconnect_backoff_ms", CONNECT_MS),
+        ("grpc.max_reconnect_backoff_ms", BACKOFF_MAX_MS),
+        ("grpc.dns_min_time_between_resolutions_ms", RESOLVE_MS),
+        ("grpc.use_local_subchannel_pool", 1),
+        ("grpc.enable_http_proxy", 0),
+        ("grpc.enable_retries", 0),
+        ("grpc.service_config_disable_resolution", 1),
+    )
+    return _widened(options) if wide_area else options
+
+
+def _widened(options: Options) -> Options:
+    return tuple(dict((*options, *_WIDE_AREA)).items())

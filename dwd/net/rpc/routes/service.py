@@ -1,0 +1,51 @@
+"""Answers other nodes' tests of their links, and tunnels their connections.
+
+Invariant: an intermediary connects only to the gRPC listener of a member, and only directly.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from dwd.base.errors import DeadlineExceeded, InvalidArgument
+from dwd.base.ids import NodeId
+from dwd.net.rpc.channels import Directory
+from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
+from dwd.net.rpc.guard import peer_of
+from dwd.net.rpc.options import HANDSHAKE_MS
+from dwd.net.rpc.routes.tunnel import CallPipe, join, over_tcp
+from dwd.net.rpc.server import RpcServer
+from dwd.pb.rpc.v1 import routes_pb2 as pb
+from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
+
+if TYPE_CHECKING:
+    from dwd.net.rpc.guard import Context
+
+
+class RoutingService(wire.RoutingServicer):
+    """`missed_by` is told of a node that has missed this one."""
+
+    def __init__(self, directory: Directory, missed_by: Callable[[NodeId], None]) -> None:
+        self._directory, self._missed_by = directory, missed_by
+
+    def register(self, server: RpcServer) -> None:
+        server.add(lambda grpc_server: wire.add_RoutingServicer_to_server(self, grpc_server))
+
+    async def Echo(self, request: pb.Padding, context: Context) -> pb.Padding:
+        if request.suspected and (caller := peer_of(context).node_id) is not None:
+            self._missed_by(caller)
+        return request
+
+    async def Tunnel(self, request_iterator: object, context: Context) -> None:  # type: ignore[override] # it writes
+        call: GrpcServed[pb.Segment] = GrpcServed(context)
+        try:
+            async with asyncio.timeout(HANDSHAKE_MS / 1000):
+                first = await call.read()
+        except TimeoutError:
+            raise DeadlineExceeded("rpc.deadline", "the caller did not say whom to connect to") from None
+        if first is None or not first.node:
+            raise InvalidArgument("rpc.tunnel_malformed", "the first message names the node to connect to")
+        async with over_tcp(self._directory.address(NodeId(first.node))) as far:
+            await join(CallPipe(call), far)

@@ -1,0 +1,324 @@
+"""Chooses the route to each node. Nothing is sent while nobody is missed.
+
+A node that falls silent is tested on a new connection, with a message of many packets both ways: pings pass links that
+lose everything else. If that stalls, other routes are tried beside it. One of them is taken only if it works while the
+present one still does not, so a node that is merely slow, or has just started, keeps its route.
+So does one whose link only loses some packets: a change ends every call, and new connections suffer most from loss.
+
+Invariant: no route leads through a node whose own route leads through its target.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+
+import grpc
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.units import KIB
+from dwd.net.pki.credentials import Credential
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import ChannelKind, Channels, Directory
+from dwd.net.rpc.routes.tunnel import Tunnel, log_failure, over_tcp, through
+from dwd.pb.rpc.v1 import routes_pb2 as pb
+from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
+from dwd.runtime.tasks import Tasks
+
+PADDING = bytes(20 * KIB)
+"""More than two jumbo frames."""
+TEST_SECONDS = 2.0
+HEAD_START_SECONDS = 0.25
+"""The present route gets so long before others are tried, and at least so long again after one of them has worked."""
+LOOK_SECONDS = 0.05
+"""A search looks so often whether an intermediary is reached in another way."""
+INTERMEDIARIES_AT_ONCE = 3
+LOSSY_TESTS = 3
+"""A route whose open connection works is left only if so many more new connections fail."""
+PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
+"""Between two tests of a node that stays silent. The pause doubles while no route is found."""
+OVERLOADED_SECONDS = 30.0
+"""While either end is overloaded, the open connection gets so long first, since handshakes would starve it.
+On a broken link its pings end it much sooner.
+"""
+RETURN_SECONDS, RETURN_TESTS = 2.0, 3
+"""The direct route is tested so often while another is in use, and taken again after so many successes in a row."""
+POOR_PEERS, POOR_SECONDS = 3, 10.0
+"""A node has poor links itself if detours were faster to so many peers in that time, or to most of fewer."""
+
+_log = structlog.get_logger("dwd.rpc")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Route:
+    """How a node is reached. The default is directly."""
+
+    via: NodeId | None = None
+    small_packets: bool = False
+    """Directly, but larger packets get lost: an MTU on the way is smaller than those of the two nodes."""
+
+    @property
+    def kind(self) -> str:
+        return "indirect" if self.via is not None else "small-packets" if self.small_packets else "direct"
+
+
+DIRECT = Route()
+
+
+@dataclass(slots=True, kw_only=True)
+class _Peer:
+    route: Route = DIRECT
+    tunnel: Tunnel | None = None
+    failures: int = 0
+    """Tests in a row that found no route."""
+    tested_at: float = float("-inf")
+    poor_at: float = float("-inf")
+    """When a detour was last faster than the present route."""
+    is_suspected: bool = False
+    is_urgent: bool = False
+    tells: bool = False
+    """The next test asks the node to test its own way back."""
+    woken: asyncio.Event = field(default_factory=asyncio.Event)
+    testing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    task: asyncio.Task[None] | None = None
+
+
+class Routes:
+    """Implements `Directory` for its own `channels`. `direct` has the addresses of the nodes themselves."""
+
+    def __init__(
+        self,
+        own: NodeId,
+        credential: Credential,
+        direct: Directory,
+        *,
+        members: Callable[[], Iterable[NodeId]],
+        clock: Clock,
+    ) -> None:
+        self._own, self._direct, self._members, self._clock = own, direct, members, clock
+        self._peers: dict[NodeId, _Peer] = {}
+        self._watchers: list[Callable[[], None]] = []
+        self._tasks = Tasks("rpc.routes", log_failure)
+        self.channels = Channels(credential, self, on_silence=self.suspect)
+        self.is_overloaded: Callable[[NodeId], bool] = lambda _: False
+
+    def address(self, node_id: NodeId) -> str:
+        direct, peer = self._direct.address(node_id), self._peers.get(node_id)
+        return direct if peer is None or peer.tunnel is None else peer.tunnel.address
+
+    def detours(self) -> dict[NodeId, Route]:
+        """Returns the routes that are not direct."""
+        return {node: peer.route for node, peer in self._peers.items() if peer.route != DIRECT}
+
+    def has_poor_links(self) -> bool:
+        """Returns whether the fault is probably at this node's end."""
+        since, others = self._clock.monotonic() - POOR_SECONDS, sum(one != self._own for one in self._members())
+        return sum(peer.poor_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
+
+    def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
+        """Has `changed` called whenever a route has changed or was found poor. Returns what ends that."""
+        self._watchers.append(changed)
+        return lambda: self._watchers.remove(changed)
+
+    def suspect(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
+        """Has the route to a node tested. Unless it fell silent `suddenly`, the pause after the last test is kept."""
+        if node != self._own and self.channels.leads_to(node) is not None:
+            peer = self._watched(node)
+            peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
+            peer.woken.set()
+
+    async def test(self, node: NodeId) -> Route | None:
+        """Tests the route to a node now, and changes it if need be. Returns None if none works. Raises NotFound."""
+        _ = self._direct.address(node)
+        peer = self._watched(node)
+        await self._test(node, peer, suspected=False)
+        return None if peer.failures else peer.route
+
+    async def close(self) -> None:
+        """Closes the channels too."""
+        await self._tasks.close()
+        await self.channels.close()
+        for peer in self._peers.values():
+            if peer.tunnel is not None:
+                await peer.tunnel.close()
+
+    def _watched(self, node: NodeId) -> _Peer:
+        peer = self._peers.get(node) or self._peers.setdefault(node, _Peer())
+        if peer.task is None or peer.task.done():
+            with suppress(Unavailable):  # this node is stopping
+                peer.task = self._tasks.spawn(self._watch(node, peer), name=hex_id(node))
+        return peer
+
+    async def _watch(self, node: NodeId, peer: _Peer) -> None:
+        while self.channels.leads_to(node) is not None:
+            peer.woken.clear()
+            pause = min(PAUSE_SECONDS_MIN * 2 ** min(peer.failures, 8), PAUSE_SECONDS_MAX)
+            left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
+            if peer.is_suspected and left <= 0:
+                tells, peer.is_urgent, peer.tells = peer.tells, False, False
+                with suppress(NotFound):  # this node is not yet in its own directory
+                    self.channels.expect_loss(self._direct.address(node), self._direct.address(self._own))
+                if self.is_overloaded(node) and await self._still_answers(node, ChannelKind.URGENT, OVERLOADED_SECONDS):
+                    peer.failures, peer.tested_at = 0, self._clock.monotonic()
+                else:
+                    await self._test(node, peer, suspected=tells)
+                peer.is_suspected = peer.is_urgent
+                continue
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left if peer.is_suspected else None):
+                    await peer.woken.wait()
+        self._take(node, peer, DIRECT)
+        del self._peers[node]
+
+    async def _return(self, node: NodeId, peer: _Peer, tunnel: Tunnel) -> None:
+        """Tests the direct route for as long as that tunnel is in use, and then closes it."""
+        successes = 0
+        try:
+            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.leads_to(node) is not None:
+                await asyncio.sleep(RETURN_SECONDS)
+                successes = successes + 1 if await self._answers(node, DIRECT) else 0
+            if peer.tunnel is tunnel:
+                self._take(node, peer, DIRECT, leave_seconds=TEST_SECONDS)
+                await asyncio.sleep(TEST_SECONDS)
+        finally:
+            await tunnel.close()
+
+    async def _test(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
+        async with peer.testing:
+            found = await self._find(node, peer, suspected=suspected)
+            if found is not None and node in self._hops_of(found):
+                found = None
+            is_news = found is not None and (peer.failures or found != peer.route)
+            peer.failures, peer.tested_at = 0 if found else peer.failures + 1, self._clock.monotonic()
+            self._take(node, peer, found or DIRECT)
+            if is_news:  # this node may lead to those that no route has reached
+                for lost in (one for one in self._peers.values() if one.failures):
+                    lost.is_urgent = True
+                    lost.woken.set()
+
+    async def _find(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
+        present = peer.route
+        async with Tasks("rpc.routes.test", log_failure) as tasks:
+
+            def trying(route: Route) -> asyncio.Task[bool]:
+                return tasks.spawn(self._answers(node, route, suspected=suspected), name="test")
+
+            first = trying(present)
+            tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
+            if await _first_success([first], HEAD_START_SECONDS):
+                return present
+            still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
+            routes, winner = (present, *self._others(node, present, peer.failures)), None
+            while winner is None:
+                for route in routes:  # one is tried again once its intermediary is reached in another way
+                    if (path := self._path(route)) not in paths:
+                        paths.add(path)
+                        tests[trying(route)] = route, self._clock.monotonic()
+                winner = await _first_success(tests, LOOK_SECONDS)
+                if winner is None and all(task.done() and not task.result() for task in tests):
+                    return None
+            route, began = tests[winner]
+            grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
+            is_far = len(self._path(route)) > len(self._path(present)) + 1  # so long a way does not win by chance
+            if route == present or (not is_far and await _first_success([first, trying(present)], grace)):
+                return present
+            worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
+            best = next(route for route in routes if route in worked)
+            if best != DIRECT:
+                peer.poor_at = self._clock.monotonic()
+                self._tell_watchers()
+            is_lossy = still_open.done() and still_open.result()
+            if is_lossy and await _first_success([first, *map(trying, [present] * LOSSY_TESTS)], TEST_SECONDS):
+                return present
+            return best
+
+    def _others(self, node: NodeId, present: Route, failures: int) -> list[Route]:
+        """Returns the routes to try, the best first. Intermediaries take turns, since any may lack the link too."""
+        troubled = {one for one, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
+        usable = [via for via in self._members() if via != self._own and node not in self._hops_of(Route(via=via))]
+        usable.sort(key=lambda via: (via in troubled, via ^ node ^ self._own))  # each pair has an order of its own
+        first = failures * INTERMEDIARIES_AT_ONCE % max(len(usable), 1)
+        chosen = (Route(via=via) for via in (usable[first:] + usable[:first])[:INTERMEDIARIES_AT_ONCE])
+        return [route for route in (DIRECT, Route(small_packets=True), *chosen) if route != present]
+
+    def _path(self, route: Route) -> tuple[Route, ...]:
+        return route, *(self._peers[hop].route if hop in self._peers else DIRECT for hop in self._hops_of(route))
+
+    def _hops_of(self, route: Route) -> Iterator[NodeId]:
+        while route.via is not None:
+            yield route.via
+            route = self._peers[route.via].route if route.via in self._peers else DIRECT
+
+    async def _answers(self, node: NodeId, route: Route, *, suspected: bool = False) -> bool:
+        try:
+            async with AsyncExitStack() as stack:
+                if (tunnel := self._tunnel(node, route)) is not None:
+                    stack.push_async_callback(tunnel.close)
+                address = self._direct.address(node) if tunnel is None else tunnel.address
+                channel = await stack.enter_async_context(self.channels.once(address, node))
+                await _echo(channel, TEST_SECONDS, suspected=suspected)
+        except (DwError, OSError):
+            return False
+        return True
+
+    async def _still_answers(self, node: NodeId, lane: ChannelKind, seconds: float) -> bool:
+        """Tests the connection that is in use."""
+        try:
+            await _echo(self.channels.to(node, lane), seconds)
+        except DwError:
+            return False
+        return True
+
+    def _tunnel(self, node: NodeId, route: Route) -> Tunnel | None:
+        if (via := route.via) is not None:
+            return Tunnel(lambda: through(self.channels, via, node))
+        if route.small_packets:
+            return Tunnel(lambda: over_tcp(self._direct.address(node), small_packets=True))
+        return None
+
+    def _take(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
+        """Calls on the former route, to nodes behind it too, end after `leave_seconds`. Their callers try again."""
+        if route == peer.route:
+            return
+        try:
+            peer.tunnel, peer.route = self._tunnel(node, route), route
+        except OSError as error:
+            _log.warning("no tunnel could be opened", peer=hex_id(node), error=str(error))
+            return
+        via = "" if route.via is None else hex_id(route.via)
+        _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
+        for moved in (node, *(other for other, one in self._peers.items() if node in self._hops_of(one.route))):
+            self.channels.forget(moved, leave_seconds=leave_seconds)
+        self._tell_watchers()
+        if peer.tunnel is not None:
+            _ = self._tasks.spawn(self._return(node, peer, peer.tunnel), name="return")
+
+    def _tell_watchers(self) -> None:
+        for changed in self._watchers:
+            changed()
+
+
+async def _echo(channel: grpc.aio.Channel, seconds: float, *, suspected: bool = False) -> None:
+    """Raises Unavailable or DeadlineExceeded. A refusal has come through too, such as that of an earlier release."""
+    request = pb.Padding(padding=PADDING, suspected=suspected)
+    try:
+        _ = await call(wire.RoutingStub(channel).Echo, request, seconds=seconds, mutation=False)
+    except DwError as error:
+        if isinstance(error, Unavailable | DeadlineExceeded):
+            raise
+
+
+async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:
+    waiting = set(tests)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            while waiting:
+                done, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+                if found := next((task for task in done if task.result()), None):
+                    return found
+    return None

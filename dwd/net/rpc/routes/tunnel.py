@@ -1,0 +1,187 @@
+"""A local socket whose connections come out at another node's gRPC listener, by a route other than the direct one."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import secrets
+import socket
+import struct
+from collections.abc import AsyncIterator, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from typing import Any, Protocol
+
+import structlog
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import NodeId
+from dwd.base.units import KIB
+from dwd.net.rpc.channels import TUNNEL, Channels
+from dwd.net.rpc.exchange.carrier import Carrier
+from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
+from dwd.net.rpc.options import CONNECT_MS
+from dwd.pb.rpc.v1 import routes_pb2 as pb
+from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
+from dwd.runtime.tasks import Tasks
+
+READ_BYTES = 256 * KIB
+SMALL_SEGMENT_BYTES = 1_200
+"""With its headers it fits 1,280 bytes, which every IPv6 link passes."""
+CONNECTIONS_MAX = 256
+"""Of one tunnel. The daemon and each gateway worker have two."""
+_CREDENTIALS = struct.Struct("iII")
+"""struct ucred: process, user, group."""
+
+_log = structlog.get_logger("dwd.rpc")
+
+
+class Pipe(Protocol):
+    """One end of a connection. Both calls raise OSError or DwError once it has broken."""
+
+    async def read(self) -> bytes:
+        """Returns the next bytes; none at the end."""
+        ...
+
+    async def write(self, data: bytes) -> None: ...
+
+
+Dial = Callable[[], AbstractAsyncContextManager[Pipe]]
+
+
+class Tunnel:
+    """Listens from its creation until `close`. `address` is for gRPC, in this process and in its gateway workers."""
+
+    def __init__(self, dial: Dial) -> None:
+        """Raises OSError."""
+        name = f"dwd-tunnel-{secrets.token_hex(8)}"
+        self.address, self._dial = TUNNEL + name, dial
+        self._socket = socket.create_server(f"\0{name}", family=socket.AF_UNIX)
+        self._socket.setblocking(False)
+        self._tasks = Tasks("rpc.tunnel", log_failure)
+        _ = self._tasks.spawn(self._accept(), name="accept")
+
+    async def close(self) -> None:
+        """Ends its connections too."""
+        try:
+            await self._tasks.close()
+        finally:
+            self._socket.close()
+
+    async def _accept(self) -> None:
+        while True:
+            try:
+                connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
+            except OSError:  # no descriptor is left
+                await asyncio.sleep(CONNECT_MS / 1000)
+                continue
+            _, user, _ = _CREDENTIALS.unpack(
+                connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+            )
+            if user == os.geteuid() and len(self._tasks) <= CONNECTIONS_MAX:
+                self._tasks.spawn(self._carry(connection), name="carry").add_done_callback(_closing(connection))
+            else:
+                connection.close()
+
+    async def _carry(self, connection: socket.socket) -> None:
+        with suppress(OSError, DwError):
+            async with self._dial() as far:
+                await join(SocketPipe(connection), far)
+
+
+class SocketPipe:
+    """Implements `Pipe`."""
+
+    def __init__(self, connection: socket.socket) -> None:
+        connection.setblocking(False)
+        self._socket, self._loop = connection, asyncio.get_running_loop()
+
+    async def read(self) -> bytes:
+        return await self._loop.sock_recv(self._socket, READ_BYTES)
+
+    async def write(self, data: bytes) -> None:
+        await self._loop.sock_sendall(self._socket, data)
+
+
+class CallPipe:
+    """Implements `Pipe`, at either end of a call of Tunnel."""
+
+    def __init__(self, call: Carrier[pb.Segment]) -> None:
+        self._call = call
+
+    async def read(self) -> bytes:
+        segment = await self._call.read()
+        return b"" if segment is None else segment.data
+
+    async def write(self, data: bytes) -> None:
+        await self._call.write(pb.Segment(data=data))
+
+
+@asynccontextmanager
+async def over_tcp(address: str, *, small_packets: bool = False) -> AsyncIterator[Pipe]:
+    """Connects to `host:port`. TCP tells the other end of small packets, which then sends no larger ones either.
+
+    Raises Unavailable.
+    """
+    try:
+        async with asyncio.timeout(CONNECT_MS / 1000):
+            connection = await _connect(address, small_packets=small_packets)
+    except OSError as error:
+        raise Unavailable("rpc.unreachable", f"the node cannot be reached: {str(error) or 'no answer'}") from error
+    with connection:
+        yield SocketPipe(connection)
+
+
+@asynccontextmanager
+async def through(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterator[Pipe]:
+    """Connects to `node` by way of `via`, on a connection of its own: a heartbeat must not wait behind megabytes."""
+    async with channels.once(channels.address(via), via) as channel:
+        call: Any = wire.RoutingStub(channel).Tunnel()
+        stream: GrpcStream[pb.Segment] = GrpcStream(call)
+        try:
+            await stream.write(pb.Segment(node=node))
+            yield CallPipe(stream)
+        finally:
+            stream.cut()
+
+
+async def join(one: Pipe, other: Pipe) -> None:
+    """Copies both ways until either ends. Each way holds one read, so a slow receiver slows its sender."""
+
+    async def copy(source: Pipe, target: Pipe) -> None:
+        with suppress(OSError, DwError):
+            while data := await source.read():
+                await target.write(data)
+
+    async with Tasks("rpc.pipe", log_failure) as tasks:
+        ways = [tasks.spawn(copy(one, other), name="out"), tasks.spawn(copy(other, one), name="back")]
+        _ = await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+
+
+def log_failure(task: str, error: BaseException) -> None:
+    """Reports a defect in a task of this package."""
+    _log.error("going round a link failed", task=task, exc_info=error)
+
+
+async def _connect(address: str, *, small_packets: bool) -> socket.socket:
+    loop, (host, _, port) = asyncio.get_running_loop(), address.rpartition(":")
+    failure = OSError(f"{host} has no address")
+    for family, kind, protocol, _, target in await loop.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM):
+        connection = socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol)
+        try:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if small_packets:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SMALL_SEGMENT_BYTES)
+            await loop.sock_connect(connection, target)
+        except BaseException as error:
+            connection.close()
+            if not isinstance(error, OSError):
+                raise
+            failure = error
+        else:
+            return connection
+    raise failure
+
+
+def _closing(connection: socket.socket) -> Callable[[object], None]:
+    """A task that is cancelled before its first step runs no `finally`."""
+    return lambda _: connection.close()

@@ -1,0 +1,76 @@
+"""Says what a setting accepts, as rules that are read from its declaration."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from enum import Enum
+from pathlib import Path
+from typing import get_args, get_origin
+
+from pydantic.fields import FieldInfo
+
+from dwd.base.units import format_bytes
+from dwd.runtime.config.values import Address
+
+_KINDS: Mapping[object, str] = {
+    tuple: "several of host:port, in the environment separated by commas",
+    bool: "true or false",
+    int: "a whole number",
+    float: "a number",
+    Path: "a path",
+    Address: "host:port",
+}
+_RULES_OF_ERRORS = {
+    "greater_than": "range",
+    "greater_than_equal": "range",
+    "less_than_equal": "range",
+    "string_pattern_mismatch": "pattern",
+}
+
+
+def broken_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
+    """Returns the rule that an error of pydantic is about, and what it allows."""
+    rules = tuple(rules_of(field))
+    name = _RULES_OF_ERRORS.get(error_type, error_type)
+    return next((rule for rule in rules if rule[0] == name), rules[0])
+
+
+def range_of(field: FieldInfo) -> str:
+    """The bounds of a setting, as people read them: "from 20 to 1000"; empty where it has none."""
+    low = next((m.ge for m in field.metadata if getattr(m, "ge", None) is not None), None)
+    high = next((m.le for m in field.metadata if getattr(m, "le", None) is not None), None)
+    above = next((m.gt for m in field.metadata if getattr(m, "gt", None) is not None), None)
+    if above is not None:
+        return f"above {_shown(above, field)}" + ("" if high is None else f", up to {_shown(high, field)}")
+    if low is None:
+        return "" if high is None else f"up to {_shown(high, field)}"
+    return f"from {_shown(low, field)}" + ("" if high is None else f" to {_shown(high, field)}")
+
+
+def is_size(field: FieldInfo) -> bool:
+    return any("_size" in repr(m) for m in field.metadata)
+
+
+def _shown(bound: float, field: FieldInfo) -> str:
+    if is_size(field):
+        return format_bytes(int(bound))
+    return f"{bound:g}" if isinstance(bound, float) else str(bound)
+
+
+def rules_of(field: FieldInfo) -> Iterator[tuple[str, str]]:
+    """Yields the name of each rule and what it allows, the rule about the type first."""
+    kinds = (field.annotation, get_origin(field.annotation), *get_args(field.annotation))
+    choices = next((kind for kind in kinds if isinstance(kind, type) and issubclass(kind, Enum)), None)
+    if choices is not None:
+        yield "choice", " or ".join(str(one.value) for one in choices)
+    elif is_size(field):
+        yield "size", "bytes, or a size like 64MiB"
+    else:
+        yield "type", next((words for kind, words in _KINDS.items() if kind in kinds), "a text")
+    for constraint in field.metadata:
+        for rule in getattr(constraint, "rules", ()):
+            yield rule.name, rule.allowed
+        if getattr(constraint, "pattern", None):
+            yield "pattern", constraint.pattern
+    if range_of(field):
+        yield "range", range_of(field)

@@ -1,0 +1,79 @@
+"""Divides the process's file descriptors. The store gets all that it may need, and connections get the rest.
+
+    store   databases (3 per writer, 2 per reader), open volumes, the log, channels and bulk sockets, and a reserve
+    s3, admin, grpc, sql   connections: the configured limits, scaled down together if descriptors are short
+
+Invariant: connections never use descriptors that the store may need, unless the limit is so low that they would get
+almost none. `short` reports that case.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.net.rpc.bulk.tickets import LANES_MAX, BulkMode
+from dwd.node.config.settings import Settings
+
+WRITER_FILES = 3
+"""A database, its write-ahead log and the index of that."""
+READER_FILES = 2
+READERS_A_GROUP = 3
+READ_GROUPS_MAX = 64
+"""The same number as dwd.meta.store.databases.READERS_MAX."""
+FILES_A_DEVICE = 64 + 8
+"""Volumes open for reading (dwd.blocks.devices.volumes.open_files), the one written, the index, the lock."""
+FILES_OF_LOG = 32
+FILES_OF_PROCESS = 192
+"""Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""
+CONNECTIONS_MIN = 64
+"""What all listeners together may have, however low the limit is."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FdBudget:
+    """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
+
+    limit: int
+    needed: int
+    store: int
+    s3: int
+    grpc: int
+    admin: int
+    sql: int = 0
+
+    @property
+    def short(self) -> bool:
+        """The limit is below what the settings need."""
+        return self.limit < self.needed
+
+
+def fd_budget(settings: Settings, limit: int) -> FdBudget:
+    """How `limit` descriptors are shared out."""
+    bounds = settings.limits
+    wanted = {
+        "s3": bounds.s3_connections_max,
+        "grpc": bounds.grpc_connections_max,
+        "admin": bounds.admin_connections_max,
+        **({"sql": settings.postgres.connections_max} if settings.postgres.enabled else {}),
+    }
+    store = (
+        settings.raft.open_databases * WRITER_FILES
+        + min(settings.raft.open_databases, READ_GROUPS_MAX) * READERS_A_GROUP * READER_FILES
+        + len(settings.devices) * FILES_A_DEVICE
+        + FILES_OF_LOG
+        + FILES_OF_PROCESS
+        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * LANES_MAX)
+    )
+    total = sum(wanted.values())
+    left = max(CONNECTIONS_MIN, limit - store, limit // 4)
+    if left < total:
+        wanted = {name: max(8, count * left // total) for name, count in wanted.items()}
+    return FdBudget(limit=limit, needed=store + total, store=store, **wanted)
+
+
+def described(found: FdBudget) -> str:
+    """One line for people."""
+    return (
+        f"{found.limit} file descriptors, {found.needed} needed at most: {found.store} for the store, connections "
+        f"{found.s3} S3, {found.grpc} gRPC, {found.admin} admin{f', {found.sql} SQL' if found.sql else ''}"
+    )

@@ -1,0 +1,39 @@
+"""What is wrong with the settings: collected, never thrown one by one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.validation.fields import Refusal, refused
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Fault:
+    """`path` is where in the TOML file ("raft.tick_ms", "device[1].path"), empty for the whole file."""
+
+    path: str
+    message: str
+    hint: str = ""
+    rule: str = "fit"
+    allowed: str = "a value that fits the other settings and this machine"
+
+    @property
+    def told(self) -> dict[str, str]:
+        """The fault as commands print it in JSON."""
+        return {"path": self.path, "message": self.message, "hint": self.hint}
+
+    def __str__(self) -> str:
+        place = f"{self.path}: " if self.path else ""
+        return f"{place}{self.message}" + (f" ({self.hint})" if self.hint else "")
+
+
+def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
+    """One error that lists all `faults` of `source`, a line each. Its fields are those of the first."""
+    count = "one fault" if len(faults) == 1 else f"{len(faults)} faults"
+    lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
+    refusal = Refusal(code="config.invalid", message="\n".join(lines), hint="`dwd config` explains every key")
+    first = faults[0]
+    return refused(first.path.partition(" ")[0] or "settings", first.rule, first.allowed, refusal, faults=len(faults))

@@ -1,0 +1,35 @@
+"""Settings as fields that `dwctl validate` explains: what each accepts is read from its declaration."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.validation.fields import Refusal, declare, refused
+from dwd.node.config.accepted import rules_of
+from dwd.node.config.load import fault_of, sections_of
+from dwd.node.config.settings import Settings
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SettingField:
+    """A key of the settings file. `name` is its section and key: "raft.tick_ms"."""
+
+    name: str
+    about: str
+    accepts: tuple[tuple[str, str], ...]
+
+    def check(self, text: str) -> None:
+        """`text` is a value as the environment would give it. Raises InvalidArgument."""
+        section, _, key = self.name.partition(".")
+        fault = fault_of(section, key, text)
+        if fault is not None:
+            refusal = Refusal(code="config.invalid", message=f"{self.name} {fault.message}")
+            raise refused(self.name, fault.rule, fault.allowed, refusal)
+
+
+def declare_settings() -> None:
+    """Make all settings known to `dwctl validate`."""
+    for section, model in sections_of(Settings).items():
+        for key, field in model.model_fields.items():
+            name = f"{section}.{key}"
+            declare(SettingField(name=name, about=field.description or "", accepts=tuple(rules_of(field))))

@@ -1,0 +1,66 @@
+"""Sections, keys and variables under the names that they had in earlier releases.
+
+A former name works in every later release, with a warning. `dwd migrate` rewrites a file to the present names.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from dwd.base.releases import series_at
+from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.offline.settings_text import holder_of
+from dwd.node.config.faults import Fault
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FormerName:
+    """A name that was found in the file or in the environment."""
+
+    found: str
+    now: str
+    version: int
+    """The active version that brought the new name."""
+    doubled: bool = False
+    """The new name is there as well."""
+
+    @property
+    def works(self) -> bool:
+        return not self.doubled
+
+    @property
+    def fault(self) -> Fault:
+        """What people are told. It is only a warning while the name `works`."""
+        message = f"has been called {self.now} since dwd {series_at(self.version).name}"
+        hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
+        if self.doubled:
+            message, hint = f"{message}, and both are set", "keep one of them"
+        else:
+            hint += " once the upgrade is finalised"
+        return Fault(path=self.found, message=message, hint=hint, rule="key", allowed=f"{self.now} alone")
+
+
+def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
+    """Gives the sections and keys of `tree` their present names, and yields each that had another."""
+    for renaming in OFFLINE.renamings:
+        for former, now in renaming.names:
+            holder, name = holder_of(tree, former)
+            if name in holder:
+                new_name = now.rpartition(".")[2]
+                yield FormerName(found=former, now=now, version=renaming.version, doubled=new_name in holder)
+                holder.setdefault(new_name, holder.pop(name))
+
+
+def modernize_variables(env: dict[str, str], prefix: str) -> Iterator[FormerName]:
+    """Does the same for the variables that begin with `prefix`."""
+    for renaming in OFFLINE.renamings:
+        for pair in renaming.names:
+            former, now = (prefix + name.replace(".", "_").upper() for name in pair)
+            is_section = "." not in pair[0]
+            for variable in sorted(env):
+                if variable.startswith(f"{former}_") if is_section else variable == former:
+                    new_name = now + variable.removeprefix(former)
+                    yield FormerName(found=variable, now=new_name, version=renaming.version, doubled=new_name in env)
+                    env.setdefault(new_name, env.pop(variable))

@@ -1,0 +1,267 @@
+"""Reading the settings: file, then environment, then every fault of both in one error.
+
+`DWD_<SECTION>_<KEY>` overrides a key: DWD_RAFT_TICK_MS=50. Devices are a list and come from the file only.
+Unknown keys and variables are faults that name the nearest valid one: a misspelt setting must not be ignored.
+Values of fields marked secret are never echoed, nor are values of unknown keys.
+"""
+
+from __future__ import annotations
+
+import difflib
+import errno
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any, get_args
+
+from pydantic import BaseModel, ValidationError
+
+from dwd.base.errors import NotFound, StorageFailed
+from dwd.base.toml_text import parse_toml
+from dwd.base.user_files import read_text
+from dwd.node.config.accepted import broken_rule
+from dwd.node.config.faults import Fault, refuse
+from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
+from dwd.node.config.settings import Settings, relations
+
+ENV_PREFIX = "DWD_"
+ENV_CONFIG = "DWD_CONFIG"
+"""Names the file itself; not a setting."""
+FILE_BYTES_MAX = 1 << 20
+_ECHO_CHARS_MAX = 80
+_OF_SUPERVISOR = {"node": ("name", "data_dir", "identity_dir"), "listen": ("grpc",), "telemetry": ("log_format",)}
+
+Place = tuple[str | int, ...]
+Tree = dict[str, Any]
+_file_fault = partial(Fault, path="", rule="toml", allowed=f"TOML in UTF-8 of at most {FILE_BYTES_MAX:,} bytes")
+_key_fault = partial(Fault, rule="key", allowed="the sections and keys that `dwd config` prints")
+
+
+def load(path: Path | None, env: Mapping[str, str]) -> Settings:
+    """The settings of `path` (none: defaults) and `env`.
+
+    Raises InvalidArgument with all faults in its message, NotFound or StorageFailed for the file itself.
+    """
+    return load_with_former_names(path, env)[0]
+
+
+def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName]]:
+    """Does what `load` does, and also returns what was set under a former name."""
+    settings, former, faults = load_with_faults(path, env)
+    if faults:
+        raise refuse(path, faults)
+    return settings, former
+
+
+def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName], list[Fault]]:
+    """Returns the faults instead of raising them. The settings are of no use where there is one."""
+    tree, faults = ({}, []) if path is None else _parse(path)
+    variables = dict(env)
+    former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
+    faults += [one.fault for one in former if not one.works]
+    origins: dict[str, str] = {}
+    faults += _override(tree, variables, origins)
+    faults += _unknown(tree, Settings, ())
+    settings, refused = _validate(tree, origins)
+    faults += refused
+    wrong = {fault.path.partition(" ")[0] for fault in faults}
+    for fault, about in relations(settings):
+        if not wrong.intersection(about):
+            faults.append(_from(fault, origins))
+    return settings, former, faults
+
+
+def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
+    """Reads what a supervisor needs: where the node lives and listens, and how it logs. The rest stays at its defaults.
+
+    The file may be written for a later release, so only the daemon judges it. Raises as `load` does, for these keys.
+    """
+    whole, faults = ({}, []) if path is None else _parse(path)
+    origins: dict[str, str] = {}
+    _override(whole, env, origins)
+    tree = {
+        section: {key: whole[section][key] for key in keys if key in whole[section]}
+        for section, keys in _OF_SUPERVISOR.items()
+        if isinstance(whole.get(section), dict)
+    }
+    settings, refused = _validate(tree, origins)
+    if faults or refused:
+        raise refuse(path, [*faults, *refused])
+    return settings
+
+
+def fault_of(section: str, key: str, text: str) -> Fault | None:
+    """What is wrong with `text` as the value of one setting, by itself."""
+    row: Tree = {key: text}
+    if section == "device":
+        row = {"path": "/", **row}
+    _, faults = _validate({section: [row] if section == "device" else row}, {})
+    return faults[0] if faults else None
+
+
+def _parse(path: Path) -> tuple[Tree, list[Fault]]:
+    try:
+        return parse_toml(read_text(path, bytes_max=FILE_BYTES_MAX)), []
+    except ValueError as error:
+        return {}, [_file_fault(message=f"is not TOML: {error}")]
+    except FileNotFoundError as error:
+        raise NotFound(
+            "config.missing", f"there is no {path}", hint="`dwd config` prints one that explains every key"
+        ) from error
+    except OSError as error:
+        if error.errno == errno.EFBIG:
+            return {}, [_file_fault(message=f"is larger than {FILE_BYTES_MAX} bytes")]
+        if error.errno == errno.EILSEQ:
+            return {}, [_file_fault(message=f"is not TOML: {error.strerror}")]
+        raise StorageFailed("config.unreadable", f"cannot read {path}: {error.strerror}") from error
+
+
+def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:
+    """Put the environment's values into `tree`; `origins` gets the variable behind each path."""
+    known = {
+        f"{ENV_PREFIX}{section}_{key}".upper(): (section, key)
+        for section, model in sections_of(Settings).items()
+        for key in model.model_fields
+        if section != "device"
+    }
+    faults = []
+    for variable, value in sorted(env.items()):
+        if not variable.startswith(ENV_PREFIX) or variable == ENV_CONFIG:
+            continue
+        if variable not in known:
+            faults.append(
+                _key_fault(path=variable, message="no such setting in the environment", hint=_nearest(variable, known))
+            )
+            continue
+        section, key = known[variable]
+        holder = tree.setdefault(section, {})
+        if isinstance(holder, dict):
+            holder[key] = value
+            origins[f"{section}.{key}"] = variable
+    return faults
+
+
+def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
+    """Faults for the keys `model` does not have; they are taken out of `tree`."""
+    faults = []
+    sections = sections_of(model)
+    for key in list(tree):
+        here = (*place, key)
+        if key not in model.model_fields:
+            del tree[key]
+            what = "no such section" if not place else "no such key"
+            faults.append(_key_fault(path=_path(here), message=what, hint=_suggest(key, model, place)))
+        elif key in sections:
+            nested = tree[key]
+            rows = nested if isinstance(nested, list) else [nested]
+            for index, row in enumerate(rows):
+                if isinstance(row, dict):
+                    faults += _unknown(row, sections[key], (*here, index) if isinstance(nested, list) else here)
+    return faults
+
+
+def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fault]]:
+    """The settings, with the default in place of every faulty value, so that relations can be judged as well."""
+    faults = []
+    try:
+        return Settings.model_validate(tree), []
+    except ValidationError as error:
+        for detail in error.errors(include_url=False, include_context=False):
+            place = detail["loc"]
+            faults.append(_from(_value_fault(place, detail), origins))
+            _take_out(tree, place)
+    try:
+        return Settings.model_validate(tree), faults
+    except ValidationError:
+        return Settings(), faults
+
+
+def _value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
+    path, message = _path(place), _message(place, detail)
+    section, *keys = (part for part in place if isinstance(part, str))
+    field = sections_of(Settings)[section].model_fields.get(keys[0]) if keys else None
+    if field is None:
+        return _key_fault(path=path, message=message)
+    rule, allowed = broken_rule(field, detail["type"])
+    hint = f"allowed: {allowed}" if rule == "range" else ""  # other messages say all of it
+    return Fault(path=path, message=message, hint=hint, rule=rule, allowed=allowed)
+
+
+def _message(place: Place, detail: Mapping[str, Any]) -> str:
+    match detail["type"]:
+        case "model_type":
+            return f"must be a section, [{place[0]}]"
+        case "tuple_type" if len(place) > 1:
+            return "must be a list"
+        case "tuple_type":
+            return f"must be written [[{place[0]}]], once for each"
+        case _:
+            pass
+    message = str(detail["msg"]).removeprefix("Value error, ")
+    message = message.replace("Input should", "must").replace("String should", "must")
+    message = message[:1].lower() + message[1:]
+    value = detail.get("input")
+    if detail["type"] == "missing" or isinstance(value, dict | list) or is_secret(place):
+        return message
+    return f"{message}, not {str(value)[:_ECHO_CHARS_MAX]!r}"
+
+
+def is_secret(place: Place) -> bool:
+    """Whether what stands there must not be echoed."""
+    model: type[BaseModel] = Settings
+    for part in place:
+        field = model.model_fields.get(str(part))
+        if field is None:
+            continue
+        if isinstance(field.json_schema_extra, dict) and field.json_schema_extra.get("secret"):
+            return True
+        model = sections_of(model).get(str(part), model)
+    return False
+
+
+def _take_out(tree: Tree, place: Place) -> None:
+    """Remove what is at `place`; of a list, the whole list, whose rows would otherwise be renumbered."""
+    holder = tree
+    for depth, part in enumerate(place):
+        nested = holder.get(str(part))
+        if not isinstance(nested, dict) or depth == len(place) - 1:
+            holder.pop(str(part), None)
+            return
+        holder = nested
+
+
+def sections_of(model: type[BaseModel]) -> dict[str, type[BaseModel]]:
+    found = {}
+    for name, field in model.model_fields.items():
+        for kind in (field.annotation, *get_args(field.annotation)):
+            if isinstance(kind, type) and issubclass(kind, BaseModel):
+                found[name] = kind
+    return found
+
+
+def _suggest(key: str, model: type[BaseModel], place: Place) -> str:
+    """The section that has a key of just this name; else the nearest key here."""
+    homes = [
+        name for name, section in sections_of(Settings).items() if key in section.model_fields and place[:1] != (name,)
+    ]
+    return f"{key} belongs in [{homes[0]}]" if homes else _nearest(key, model.model_fields)
+
+
+def _nearest(word: str, known: Mapping[str, object]) -> str:
+    close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
+    return f"did you mean {close[0]}?" if close else ""
+
+
+def _path(place: Place) -> str:
+    text = ""
+    for part in place:
+        text += f"[{part}]" if isinstance(part, int) else f".{part}" if text else part
+    return text
+
+
+def _from(fault: Fault, origins: Mapping[str, str]) -> Fault:
+    variable = origins.get(fault.path)
+    if variable is None:
+        return fault
+    return replace(fault, path=f"{fault.path} (from {variable})")

@@ -1,0 +1,101 @@
+"""The dependencies that all parts of a node share: settings, identity, clock, randomness, files and the data lock."""
+
+from __future__ import annotations
+
+import resource
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from dwd.base.clock import Clock, Rng
+from dwd.meta.core.control.rows import Domain
+from dwd.net.keys.keyring import Keyring, decrypt_keyring
+from dwd.net.middleware.chain import Middleware
+from dwd.net.pki import identity as identities
+from dwd.net.pki.identity import Identity
+from dwd.node.config.descriptors import FdBudget, fd_budget
+from dwd.node.config.settings import Settings
+from dwd.node.paths import DataClaim, Paths, claim_data, paths_of
+from dwd.node.ports import Ports
+from dwd.node.recoveries import tell as tell_recoveries
+from dwd.node.removal import require_not_removed
+from dwd.node.starts import StartTokens
+from dwd.raft.quorum_loss.epochs import Epochs
+from dwd.runtime.clock import SystemRng
+from dwd.runtime.files import Files
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProcessContext:
+    """The dependencies of every process of a node: the daemon and each gateway worker."""
+
+    settings: Settings
+    paths: Paths
+    identity: Identity
+    keyring: Keyring = field(repr=False)
+    clock: Clock
+    rng: Rng
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeContext(ProcessContext):
+    """Adds the dependencies that only the daemon has. `on_fatal` stops the node."""
+
+    files: Files
+    vfs: str
+    """The SQLite VFS of all databases, empty for the system's."""
+    claim: DataClaim
+    starts: StartTokens
+    epochs: Epochs
+    """The recovery epoch of the data directory."""
+    data_is_old: bool
+    """The data directory is an older copy of what this node last ran with."""
+    domain: Domain
+    started: float
+    descriptors: FdBudget
+    """The number of connections that the file descriptor limit allows."""
+    on_fatal: Callable[[BaseException], None]
+    ports: Ports
+    middleware: Middleware = field(default_factory=Middleware)
+    """The middleware chain, whose checks and observers apply to all APIs."""
+
+
+def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None]) -> NodeContext:
+    """Loads this node's identity and locks its data. Raises NotFound (not a node yet), Conflict (already running), and
+    the errors of an invalid identity or data directory.
+    """
+    disk, clock = ports.disk, ports.clock
+    rng, files, paths = SystemRng(), disk.files, paths_of(settings)
+    identity = identities.load(paths.identity, clock=clock)
+    require_not_removed(files, paths, identity)
+    tell_recoveries(files, paths)
+    ring = decrypt_keyring(identity.sealing, files.read(paths.keyring))
+    claim = claim_data(files, paths, cluster=identity.cluster_id, node=identity.node_id)
+    starts = StartTokens(paths, files, rng)
+    if claim.fresh:
+        starts.forget(paths.data)
+    try:
+        epochs = Epochs(files, paths.recovery, clock)
+        epochs.require_unfenced()
+    except BaseException:
+        claim.release()
+        raise
+    node = settings.node
+    return NodeContext(
+        settings=settings,
+        paths=paths,
+        identity=identity,
+        keyring=ring,
+        clock=clock,
+        rng=rng,
+        files=files,
+        vfs=disk.vfs,
+        claim=claim,
+        starts=starts,
+        epochs=epochs,
+        data_is_old=starts.is_old(paths.data),
+        domain=Domain(region=node.region, zone=node.zone, rack=node.rack),
+        started=clock.monotonic(),
+        descriptors=fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+        on_fatal=on_fatal,
+        ports=ports,
+    )

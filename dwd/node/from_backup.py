@@ -1,0 +1,76 @@
+"""`dwd init --from-backup`: checks that the backup can be had, before anything of the new cluster is made."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import Stamp
+from dwd.base.json_form import to_json
+from dwd.base.user_files import read_keys
+from dwd.features.backup.core.saved_control import SavedRemote
+from dwd.features.backup.repository.identities import Identity, read_identity
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.repository import open_repository
+from dwd.features.backup.repository.targets.locations import of_this_host, open_target
+from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
+from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
+from dwd.features.backup.restore.source import requested_view
+from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
+from dwd.net.keys.remote_keys import encode_remote_keys
+from dwd.objects.s3client.credentials import host_keys
+
+REMOTE = "backup-origin"
+_S3 = "s3://"
+
+
+def restore_order(location: str, identity: Path | None, options: Mapping[str, str], *, nodes: int) -> bytes:
+    """Returns the order, which holds secrets. `options` are further arguments of the restore.
+
+    Raises InvalidArgument, NotFound, PermissionDenied, Corrupt.
+    """
+    if not location or identity is None:
+        hint = "dwd init --from-backup LOCATION --identity FILE"
+        raise InvalidArgument("restore.arguments", "a restore needs a repository and an identity for it", hint=hint)
+    said = {"repo": ORIGIN, "accounts": "true", **options}
+    arguments = {name: value for name, value in said.items() if value}
+    secret = asyncio.run(_secret(location, read_identity(identity), parse_spec(arguments)))
+    remote = _remote() if location.startswith(_S3) else None
+    location = f"{REMOTE}:{location.removeprefix(_S3)}" if remote else str(Path(location).absolute())
+    return to_json(BootstrapSpec(location=location, secret=secret, arguments=arguments, nodes=nodes, remote=remote))
+
+
+async def _secret(location: str, identity: Identity, wish: RestoreSpec) -> bytes:
+    async with open_target(location) as target:
+        repository = await open_repository(target, identity, scratch=Path(tempfile.gettempdir()))
+        await (await requested_view(Reader(repository), wish)).control()
+        return repository.key.secret
+
+
+def _remote() -> SavedRemote:
+    """Returns the server that this machine's AWS settings name, so that every node can reach it."""
+    profile, place, _ = of_this_host()
+    keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
+    authority = read_keys(Path(bundle)) if bundle and not place.endpoint.startswith("http://") else b""
+    if len(authority) > AUTHORITY_BYTES_MAX:
+        hint = "let it hold only the server's authority; those of the system are trusted anyway"
+        raise InvalidArgument("remote.certificate", "the file in AWS_CA_BUNDLE is too long", hint=hint)
+    row = RemoteRow(
+        name=REMOTE,
+        endpoint=place.endpoint,
+        region=place.region,
+        virtual_host=place.virtual_host,
+        authority=authority,
+        source=KeySource.STORED,
+        profile="",
+        access_key=keys.access_key,
+        sealed_keys=b"",
+        changed=Stamp(0),
+        changed_by="init",
+    )
+    return SavedRemote(row=row, keys=encode_remote_keys(keys.secret_key, keys.session_token))

@@ -1,0 +1,57 @@
+"""Shared-memory counters with which the daemon signals changes in the control group to its workers.
+
+    [number of the live control database u64] then for each `Part` [change count u64], in native order
+
+Invariant: a change is counted here before its command is answered. So every worker rejects a key that was revoked
+through this node from the next request on, without waiting for a message.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import threading
+
+from dwd.meta.core.control.state import Part
+from dwd.runtime import portable
+
+_PLACES = {part: place for place, part in enumerate(Part, 1)}
+_BYTES = 8 * (1 + len(_PLACES))
+
+
+class ChangeCounters:
+    """The daemon's side. Workers inherit `descriptor`."""
+
+    def __init__(self) -> None:
+        self.descriptor = portable.memory_file("dwd-board")
+        os.ftruncate(self.descriptor, _BYTES)
+        self._numbers = memoryview(mmap.mmap(self.descriptor, _BYTES)).cast("Q")
+        self._lock = threading.Lock()
+
+    def post(self, parts: frozenset[Part], live: int) -> None:
+        """Increments the counters of these parts. Any thread may call it, even after `close`."""
+        with self._lock:
+            self._numbers[0] = max(live, self._numbers[0])
+            for part in parts:
+                self._numbers[_PLACES[part]] += 1
+
+    def close(self) -> None:
+        os.close(self.descriptor)
+
+
+class CounterReader:
+    """A worker's side. `live` is the number of the control database at the last call of `look`."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._memory = mmap.mmap(descriptor, _BYTES, access=mmap.ACCESS_READ)
+        self._seen = bytes(_BYTES)
+        self.live = 0
+
+    def look(self) -> frozenset[Part] | None:
+        """Returns what changed since the last look, or None."""
+        shown = self._memory[:]
+        if shown == self._seen:
+            return None
+        before, now = memoryview(self._seen).cast("Q"), memoryview(shown).cast("Q")
+        self._seen, self.live = shown, now[0]
+        return frozenset(part for part, at in _PLACES.items() if before[at] != now[at] or before[0] != now[0])

@@ -1,0 +1,143 @@
+"""Executes the requests that one worker forwards. Each buffers one piece of its body and two of its reply."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+
+from dwd.api.s3.server import S3Server
+from dwd.base import wire
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.units import KIB
+from dwd.node.gateway_workers.calls import CALL_SECONDS, STALL_SECONDS, Handlers, IpcCall, Verb
+from dwd.node.gateway_workers.messages import Forwarded, Step, encode_head
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics, tracing
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+PIECE_BYTES = 256 * KIB
+WORKING_SECONDS = CALL_SECONDS / 3
+"""The interval at which a slow request reports that it is still running."""
+
+_PASSED = metrics.counter(
+    "dwd.gateway.passed_on",
+    "Requests that gateway workers left to the daemon",
+    "{request}",
+    labels=("operation",),
+    needed_by=Audience.PLANNERS,
+)
+
+
+class ForwardedRequests:
+    """Lives as long as its worker: the requests end with `tasks`."""
+
+    def __init__(self, server: S3Server, tasks: Tasks) -> None:
+        self._server, self._tasks = server, tasks
+        self._open: dict[int, tuple[_Request, asyncio.Task[None]]] = {}
+
+    def handlers(self) -> Handlers:
+        return {
+            Verb.KEEP_RATE: self._keep_rate,
+            Verb.PASS_ON: self._begin,
+            Verb.NEXT: self._next,
+            Verb.FEED: self._feed,
+            Verb.BREAK_BODY: self._break_body,
+            Verb.DROP: self._drop,
+        }
+
+    async def _keep_rate(self, call: IpcCall) -> bytes:
+        await self._server.keep_rate(call.payload.decode())
+        return b""
+
+    async def _begin(self, call: IpcCall) -> bytes:
+        request, passed = _Request(), Forwarded.decode(call.payload)
+        _PASSED.add(1, operation=passed.record.operation)
+        task = self._tasks.spawn(request.run(self._server, passed), name="passed on")
+        self._open[call.subject] = request, task
+        task.add_done_callback(lambda _: self._open.pop(call.subject))
+        return await request.next_step()
+
+    async def _next(self, call: IpcCall) -> bytes:
+        return await self._request(call).next_step()
+
+    async def _feed(self, call: IpcCall) -> bytes:
+        self._request(call).fed.put_nowait(call.payload)
+        return b""
+
+    async def _break_body(self, call: IpcCall) -> bytes:
+        self._request(call).fed.put_nowait(wire.decode(call.payload))
+        return b""
+
+    async def _drop(self, call: IpcCall) -> bytes:
+        if found := self._open.get(call.subject):
+            _ = found[1].cancel()
+        return b""
+
+    def _request(self, call: IpcCall) -> _Request:
+        if call.subject not in self._open:
+            raise Unavailable("gateway.request_over", "the daemon has given the request up", hint="try again")
+        return self._open[call.subject][0]
+
+
+class _Request:
+    """One request, and the `BodySource` of its body."""
+
+    ready = False
+
+    def __init__(self) -> None:
+        self.fed = asyncio.Queue[bytes | DwError](1)
+        self._steps = asyncio.Queue[bytes | Exception](1)
+
+    async def run(self, server: S3Server, passed: Forwarded) -> None:
+        """Returns once the worker has taken the last step, or has taken none for STALL_SECONDS."""
+        last: bytes | Exception = bytes([Step.END])
+        try:
+            with tracing.recording(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:
+                reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
+            head = encode_head(reply, passed.record, recording.encode() if recording else b"")
+            if reply.stream is None:
+                await self._say(Step.HEAD, head)
+                await self._say_pieces([reply.body])
+            else:
+                async with aclosing(reply.stream):
+                    await self._say(Step.HEAD, head)
+                    await self._say_pieces(reply.ahead)
+                    async for chunk in reply.stream:
+                        await self._say_pieces(chunk if isinstance(chunk, list) else [chunk])
+                        del chunk
+        except Exception as error:  # noqa: BLE001 - `next_step` raises it
+            last = error
+        with suppress(TimeoutError):
+            async with asyncio.timeout(STALL_SECONDS):
+                await self._steps.put(last)
+                await self._steps.join()
+
+    async def read(self) -> bytes:
+        await self._say(Step.WANTS_BODY)
+        async with asyncio.timeout(STALL_SECONDS):
+            piece = await self.fed.get()
+        if isinstance(piece, DwError):
+            raise piece
+        return piece
+
+    async def next_step(self) -> bytes:
+        try:
+            async with asyncio.timeout(WORKING_SECONDS):
+                step = await self._steps.get()
+        except TimeoutError:
+            return bytes([Step.WORKING])
+        self._steps.task_done()
+        if isinstance(step, Exception):
+            raise step
+        return step
+
+    async def _say_pieces(self, span: list[Buffer]) -> None:
+        while span:
+            data = memoryview(span.pop(0))
+            for start in range(0, len(data), PIECE_BYTES):
+                await self._say(Step.PIECE, data[start : start + PIECE_BYTES])
+
+    async def _say(self, step: Step, payload: Buffer = b"") -> None:
+        async with asyncio.timeout(STALL_SECONDS):
+            await self._steps.put(bytes([step]) + payload)

@@ -1,0 +1,118 @@
+"""Manages a node's gateway workers and their listening sockets.
+
+Invariant: the daemon keeps every listening socket open, and accepts on those whose worker is not serving. So a worker
+that dies loses only its own connections, and a node whose workers cannot start still serves S3.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+
+from dwd.api.admin.gateway_workers import GatewayWorker, GatewayWorkerState
+from dwd.api.s3.server import S3Server
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.audit.recording.core.backlog import worker_crash_note
+from dwd.meta.core.control.state import Part
+from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.node.context import NodeContext
+from dwd.node.gateway_workers.build import build_on_disk
+from dwd.node.gateway_workers.calls import log_defect
+from dwd.node.gateway_workers.change_counters import ChangeCounters
+from dwd.node.gateway_workers.daemon.child import start_child
+from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
+from dwd.node.gateway_workers.daemon.worker_process import WorkerProcess
+from dwd.node.gateway_workers.messages import WorkerConfig
+from dwd.node.metadata import Metadata
+from dwd.runtime.observability import increments
+from dwd.runtime.tasks import Tasks
+
+
+class WorkerPool:
+    """Has no workers outside of `serving`."""
+
+    def __init__(self, node_context: NodeContext, metadata: Metadata) -> None:
+        self._context, self._metadata = node_context, metadata
+        self._workers: dict[WorkerProcess, list[socket.socket]] = {}
+
+    def status(self) -> list[GatewayWorker]:
+        return [worker.status() for worker in self._workers]
+
+    def why_not_started(self) -> str:
+        """Returns a reason until each worker has served or failed once."""
+        starting = any(worker.state is GatewayWorkerState.STARTING and not worker.replaced for worker in self._workers)
+        return "gateway workers are starting" if starting or not self._workers else ""
+
+    @asynccontextmanager
+    async def serving(
+        self, server: S3Server, sockets: list[socket.socket], handler: WorkerRpcHandler
+    ) -> AsyncIterator[None]:
+        """Starts the server and the workers, and drains the workers at the end. Each has one copy of the sockets."""
+        node_context, limits = self._context, self._context.settings.gateway
+        listener, stopping = server.start_on(sockets), False
+
+        def changed() -> None:
+            if not stopping:
+                for worker, own in self._workers.items():
+                    (listener.give_back if worker.state is GatewayWorkerState.SERVING else listener.take)(own)
+                server.keeps_connections = any(
+                    worker.state is not GatewayWorkerState.SERVING for worker in self._workers
+                )
+
+        async with AsyncExitStack() as stack:
+            board, build = self._counters(stack), await asyncio.to_thread(build_on_disk)
+            heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
+            tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
+            for number in range(1, limits.workers + 1):
+                own = sockets[number - 1 :: limits.workers]
+                start = partial(
+                    start_child, build, partial(self._config, number, own, board), handler, node_context.clock
+                )
+                worker = WorkerProcess(number, start, limits, changed, clock=node_context.clock, tasks=heartbeats)
+                self._workers[worker], worker.on_crash = own, self._note_crash
+                stack.callback(self._metadata.client.view.watch(worker.wake, frozenset({Part.TOPOLOGY})))
+                stack.callback(handler.watch_routes(worker.wake))
+                stack.callback(increments.before_export(worker.gather))
+            runs = [tasks.spawn(worker.run(), name="seat") for worker in self._workers]
+            try:
+                yield
+            finally:
+                stopping = True
+                listener.give_back(sockets)
+                for worker, own in self._workers.items():
+                    worker.stop()
+                    while own:
+                        own.pop().close()
+                _ = await asyncio.wait(runs)
+
+    def _note_crash(self, number: int) -> None:
+        self._metadata.trail.note(worker_crash_note(self._context.clock.unix_ms(), number))
+
+    def _counters(self, stack: AsyncExitStack) -> ChangeCounters:
+        board, databases = ChangeCounters(), self._metadata.databases
+        stack.callback(board.close)
+
+        def post(parts: frozenset[Part]) -> None:
+            board.post(parts, databases.live_number(CONTROL_GROUP))
+
+        databases.on_changed(post)
+        post(frozenset(Part))
+        return board
+
+    def _config(
+        self, number: int, sockets: list[socket.socket], board: ChangeCounters, line: int, hatch: int
+    ) -> WorkerConfig:
+        return WorkerConfig(
+            number=number,
+            settings=self._context.settings,
+            connections=self._context.descriptors.s3,
+            # A worker knows the daemon's ways to gRPC ports only, and must not dial past a detour.
+            bulk=BulkMode.OFF if self._context.ports.detour else self._context.settings.rpc.bulk,
+            line=line,
+            hatch=hatch,
+            board=board.descriptor,
+            sockets=tuple(one.fileno() for one in sockets),
+        )

@@ -1,0 +1,115 @@
+"""Handles the calls of gateway workers, provides the daemon's state to them, and processes their reports."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from dwd.api.s3.server import S3Server
+from dwd.base.errors import DwError, OutcomeUnknown, WrongShard
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.rpc.server import FragmentServer
+from dwd.blocks.store import ErasureBlockStore
+from dwd.meta import codec
+from dwd.meta.core.outcome import encode_outcome
+from dwd.meta.proposer import EXPIRED
+from dwd.net.middleware.chain import Middleware
+from dwd.node.gateway_workers.calls import Handlers, IpcCall, Verb
+from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
+from dwd.node.gateway_workers.messages import AGE, ROUND, DaemonState, WorkerReport
+from dwd.node.gateway_workers.requests import decode_finished
+from dwd.node.metadata import Metadata
+from dwd.node.network import Network
+from dwd.runtime.tasks import Tasks
+
+
+class WorkerRpcHandler:
+    """Serves all workers of a node."""
+
+    def __init__(
+        self,
+        network: Network,
+        metadata: Metadata,
+        store: ErasureBlockStore,
+        server: S3Server,
+        fragments: FragmentServer,
+        middleware: Middleware,
+        *,
+        await_first_check: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._middleware, self._await_first_check = middleware, await_first_check
+        self.fragments = fragments
+        self._network, self._store, self._server = network, store, server
+        self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
+
+    def handlers(self, tasks: Tasks) -> Handlers:
+        """Returns the handlers for one worker. `tasks` ends with that worker."""
+        return {
+            Verb.READ_ROUND: self._read_round,
+            Verb.PROPOSE: self._propose,
+            Verb.ANSWER: self._answer,
+            Verb.CONFIRM: self._confirm,
+            **ForwardedRequests(self._server, tasks).handlers(),
+        }
+
+    def watch_routes(self, changed: Callable[[], None]) -> Callable[[], None]:
+        """Calls `changed` whenever the route to a node changes. Returns a function that unsubscribes."""
+        return self._network.routes.watch(changed)
+
+    def news(self) -> DaemonState:
+        network, databases = self._network, self._databases
+        sound = filter(self._host.serves, self._host.groups())
+        return DaemonState(
+            credential=network.certificate.identity.credential,
+            addresses={node: at for node in network.membership.committed() if (at := network.channels.leads_to(node))},
+            groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
+            objectives=self._server.meter.objectives,
+            suspects=frozenset(one for tell in self._middleware.suspects for one in tell() if one and one.isascii()),
+        )
+
+    def take(self, found: WorkerReport) -> None:
+        """Passes a worker's report to the components that process the same data for the daemon."""
+        self._store.reports.put_back(found.reports)
+        if found.reports and self._store.reports.on_report is not None:
+            self._store.reports.on_report()
+        for device, block, index in found.leftovers:
+            self._store.leftovers.add(device, FragmentKey(block, index))
+        for bucket, line in found.log_lines:
+            self._server.logs.keep_line(bucket, line)
+        for node in found.silent:
+            self._network.channels.suspect(node)
+        self._databases.meter.absorb(found.traffic)
+        self._server.meter.absorb(found.counts)
+        for request in decode_finished(found.requests):
+            self._middleware.finish(request)
+
+    async def _read_round(self, call: IpcCall) -> bytes:
+        group = self._group(call)
+        index = await self._host.read_index(group, deadline=call.deadline)
+        return ROUND.pack(index, self._databases.live_number(group))
+
+    async def _propose(self, call: IpcCall) -> bytes:
+        outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)
+        if ambiguous and (
+            isinstance(outcome, WrongShard) or (isinstance(outcome, DwError) and outcome.code == EXPIRED)
+        ):
+            raise OutcomeUnknown(
+                "meta.outcome_unknown", "the session or the shard ended while the command was on its way"
+            )
+        return encode_outcome(outcome)
+
+    async def _answer(self, call: IpcCall) -> bytes:
+        query = codec.decode_question(call.payload)
+        return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
+
+    async def _confirm(self, _call: IpcCall) -> bytes:
+        """Also waits for the stale-disk check, because a worker starts serving after the first reply."""
+        await self._meta.freshness.ensure()
+        await self._await_first_check()
+        return AGE.pack(self._meta.freshness.age_seconds())
+
+    def _group(self, call: IpcCall) -> GroupId:
+        """Raises Unavailable if the worker may have authorized a caller from a quarantined control group replica."""
+        if not self._host.serves(CONTROL_GROUP):
+            self._meta.freshness.require()
+        return GroupId(call.subject)

@@ -1,0 +1,163 @@
+"""Keeps one gateway worker running: replaces a process that exits, stops responding or uses too much memory.
+
+Timeouts count the daemon's own waits and not clock time, so pausing the daemon does not make a worker look hung.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, suppress
+
+import structlog
+
+from dwd.api.admin.gateway_workers import GatewayWorker, GatewayWorkerState
+from dwd.api.config import Gateway
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.units import format_bytes
+from dwd.node.gateway_workers.daemon.child import Child
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.processes import resident_bytes
+from dwd.runtime.tasks import Tasks
+
+HEARTBEAT_SECONDS = 1.0
+START_SECONDS = 120
+SILENT_SECONDS = 3
+"""After this long without a reply, the daemon accepts the worker's new connections."""
+SILENT_AT_STOP_SECONDS = 10
+"""A stopping daemon waits at most this long for a hung worker, or its supervisor would kill it."""
+BACKOFF_SECONDS_MIN = 0.25
+BACKOFF_SECONDS_MAX = 60.0
+"""The back-off is reset once a worker has run this long."""
+
+_REPLACED = metrics.counter(
+    "dwd.gateway.workers.replaced", "Gateway workers that ended or were ended", "{process}", needed_by=Audience.ON_CALL
+)
+_log = structlog.get_logger("dwd.node")
+
+
+class WorkerProcess:
+    """One worker across its restarts. `changed` is called whenever `state` changes."""
+
+    def __init__(
+        self,
+        number: int,
+        start: Callable[[], AbstractAsyncContextManager[Child]],
+        limits: Gateway,
+        changed: Callable[[], None],
+        *,
+        clock: Clock,
+        tasks: Tasks,
+    ) -> None:
+        self._number, self._start, self._limits, self._changed = number, start, limits, changed
+        self._clock, self._tasks = clock, tasks
+        self._child: Child | None = None
+        self._woken, self._stopping = asyncio.Event(), asyncio.Event()
+        self._last_end = ""
+        self.state = GatewayWorkerState.STARTING
+        self.replaced = 0
+        self.on_crash: Callable[[int], None] = lambda _: None
+        """Is called with the number of a worker that has served and then exits without being drained."""
+
+    async def run(self) -> None:
+        """Returns after `stop`, once the worker has ended."""
+        pause = 0.0
+        while not self._stopping.is_set():
+            began = self._clock.monotonic()
+            reason = await self._one_life()
+            if self._stopping.is_set():
+                return
+            lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
+            pause = BACKOFF_SECONDS_MIN if lasted or not pause else min(2 * pause, BACKOFF_SECONDS_MAX)
+            self._last_end, self.replaced = reason, self.replaced + 1
+            _REPLACED.add(1)
+            _log.warning("a gateway worker is replaced", gateway_worker=self._number, reason=reason, in_seconds=pause)
+            self._become(GatewayWorkerState.BACKING_OFF)
+            await _wait(self._stopping, pause)
+
+    def wake(self) -> None:
+        """Triggers the next heartbeat immediately."""
+        self._woken.set()
+
+    def stop(self) -> None:
+        self._stopping.set()
+        self.wake()
+
+    async def gather(self) -> None:
+        """Collects the worker's report now, if it answers in time."""
+        if self._child is not None and self.state is GatewayWorkerState.SERVING:
+            _ = await asyncio.wait({self._tasks.spawn(self._child.heartbeat(), name="pulse")}, timeout=SILENT_SECONDS)
+
+    def status(self) -> GatewayWorker:
+        child = self._child
+        return GatewayWorker(
+            number=self._number,
+            state=self.state,
+            pid=child.pid if child else 0,
+            resident_bytes=resident_bytes(child.pid) if child else 0,
+            requests=child.active if child else 0,
+            replaced=self.replaced,
+            last_end=self._last_end,
+        )
+
+    async def _one_life(self) -> str:
+        """Runs one process, and returns why it ended."""
+        self._become(GatewayWorkerState.STARTING)
+        try:
+            async with self._start() as child:
+                self._child = child
+                child.gone.add_done_callback(lambda _: self.wake())
+                return await self._watch(child)
+        except (OSError, DwError) as error:
+            return f"could not be started: {error}"
+        finally:
+            self._child = None
+
+    async def _watch(self, child: Child) -> str:
+        while True:
+            self._woken.clear()
+            if reason := await self._heartbeat(child):
+                if self.state is not GatewayWorkerState.STARTING:
+                    self.on_crash(self._number)
+                return reason
+            if reason := self._why_leave(child):
+                self._become(GatewayWorkerState.DRAINING)
+                await child.drain()
+                return reason
+            self._become(GatewayWorkerState.SERVING)
+            await _wait(self._woken, HEARTBEAT_SECONDS)
+
+    async def _heartbeat(self, child: Child) -> str:
+        """Returns a reason unless the worker answers."""
+        starting = self.state is GatewayWorkerState.STARTING
+        patience = START_SECONDS if starting else self._limits.worker_silence_seconds
+        heartbeat = self._tasks.spawn(child.heartbeat(), name="pulse")
+        for waited in range(1, patience + 1):
+            _ = await asyncio.wait({heartbeat}, timeout=HEARTBEAT_SECONDS)
+            if heartbeat.done():
+                return await child.fate() if heartbeat.exception() else ""
+            if self._stopping.is_set() and (starting or waited >= SILENT_AT_STOP_SECONDS):
+                break
+            if waited == SILENT_SECONDS and not starting:
+                self._become(GatewayWorkerState.SILENT)
+        return f"gave no answer for {patience} s"
+
+    def _why_leave(self, child: Child) -> str:
+        if child.leaving or self._stopping.is_set():
+            return "was asked to stop"
+        if (held := resident_bytes(child.pid)) > self._limits.worker_bytes_max:
+            return f"held {format_bytes(held)} of memory, more than [gateway] worker_bytes_max"
+        return ""
+
+    def _become(self, state: GatewayWorkerState) -> None:
+        if state is not self.state:
+            self.state = state
+            self._changed()
+
+
+async def _wait(event: asyncio.Event, seconds: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            _ = await event.wait()

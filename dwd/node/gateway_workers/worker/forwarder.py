@@ -1,0 +1,88 @@
+"""Forwards requests to the daemon. The client's body is read only when the daemon asks for a piece of it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
+from dataclasses import replace
+from itertools import count
+
+from dwd.api.s3.body import BodySource
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.exchange import Reply
+from dwd.api.s3.telemetry import AccessRecord
+from dwd.base import wire
+from dwd.base.errors import DwError, OutcomeUnknown
+from dwd.net.middleware.request import Request
+from dwd.node.gateway_workers.calls import IpcClient, Verb
+from dwd.node.gateway_workers.messages import Forwarded, Step, decode_head
+from dwd.node.gateway_workers.requests import is_suspect
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import tracing
+from dwd.runtime.tasks import Tasks
+
+
+class Forwarder:
+    """Implements `dwd.api.s3.main_server.MainServer`."""
+
+    def __init__(self, line: IpcClient, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
+        self._line, self._tasks, self._is_plain = line, tasks, is_plain
+        self._numbers = count()
+        self.suspected: frozenset[str] = frozenset()
+
+    def is_needed(self, head: RequestHead, operation: Operation) -> bool:
+        """A form's signer is known only after its body is read, when it is too late to forward the request."""
+        return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
+
+    def suspects(self, request: Request) -> bool:
+        return bool(self.suspected) and is_suspect(request, self.suspected)
+
+    async def keep_rate(self, caller: str) -> None:
+        _ = await self._line.call(Verb.KEEP_RATE, payload=caller.encode())
+
+    async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        with tracing.span("gateway.pass_on") as span:
+            answer = self._answer(Forwarded(target, headers, record, traced=span is not None), body)
+            reply, streams, spans = decode_head(bytes(await anext(answer)), record)
+            if span is not None:
+                span.adopt(spans)
+        if streams:
+            return replace(reply, stream=answer)
+        return replace(reply, body=b"".join([piece async for piece in answer]))
+
+    async def _answer(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[Buffer, None]:
+        """Yields the head of the reply, and then its bytes."""
+        number = next(self._numbers)
+        feeding: asyncio.Task[None] | None = None
+        try:
+            said = await self._line.call(Verb.PASS_ON, number, passed.encode())
+            while said[0] != Step.END:
+                if said[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
+                    feeding = self._tasks.spawn(self._feed(number, body), name="feed")
+                elif said[0] != Step.WORKING:
+                    yield memoryview(said)[1:]
+                said = await self._next(number, passed.record.method)
+        finally:
+            with suppress(DwError):  # the daemon forgets it in the end
+                _ = self._tasks.spawn(self._line.call(Verb.DROP, number), name="drop")
+            if feeding is not None and feeding.cancel():
+                _ = await asyncio.wait({feeding})
+
+    async def _next(self, number: int, method: str) -> bytes:
+        """Returns the next step. The daemon has the request by now, so no error may say that nothing was changed."""
+        try:
+            return await self._line.call(Verb.NEXT, number)
+        except DwError as error:
+            if method in {"GET", "HEAD"}:
+                raise
+            raise OutcomeUnknown("gateway.no_answer", error.message, hint=error.hint) from error
+
+    async def _feed(self, number: int, body: BodySource) -> None:
+        try:
+            piece = await body.read()
+        except DwError as error:
+            _ = await self._line.call(Verb.BREAK_BODY, number, wire.encode(error))
+        else:
+            _ = await self._line.call(Verb.FEED, number, piece)

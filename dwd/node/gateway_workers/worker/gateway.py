@@ -1,0 +1,178 @@
+"""Builds a worker's S3 server from the same components as the daemon's, and answers the daemon's heartbeats."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import AsyncExitStack
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.server import S3Server
+from dwd.base.errors import NotFound
+from dwd.base.ids import NodeId, hex_id
+from dwd.base.units import MIB
+from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.rpc.client import RemoteFragments
+from dwd.blocks.store import ErasureBlockStore
+from dwd.cluster.failover.listener_state import ListenerState
+from dwd.meta.client import MetaClient
+from dwd.meta.quorum_watch import until_quorum_is_lost
+from dwd.meta.store.guest import GuestDatabases
+from dwd.net.http.reloading_tls import tls_for
+from dwd.net.middleware.chain import Middleware
+from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
+from dwd.node.collector import tracing_to_collector
+from dwd.node.context import ProcessContext
+from dwd.node.control_topology import ControlTopology
+from dwd.node.gateway_options import gateway_options
+from dwd.node.gateway_workers.calls import CALL_SECONDS, Handlers, IpcCall, IpcClient, Verb
+from dwd.node.gateway_workers.change_counters import CounterReader
+from dwd.node.gateway_workers.local_socket import LocalDialer
+from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
+from dwd.node.gateway_workers.requests import FinishedRequests
+from dwd.node.gateway_workers.worker.forwarder import Forwarder
+from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFreshness, DaemonPeer
+from dwd.node.gateway_workers.worker.triage import Triage
+from dwd.node.keyring import KeyringSync
+from dwd.node.objects import block_store, open_objects
+from dwd.node.remote_tiers import open_remotes, tiers_on
+from dwd.objects.credentials import ControlCredentials
+from dwd.objects.service import ObjectService
+from dwd.regions.failover.isolation import Isolation
+from dwd.runtime.allocator import TrimWorker
+from dwd.runtime.observability.increments import IncrementTracker
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.workers import WorkerRunner
+
+REPORT_ITEMS_MAX = 200
+LOG_BYTES_MAX = MIB
+KEY_CHARACTERS_MAX = 200_000
+"""These three limit the size of a heartbeat reply."""
+NO_NODE = NodeId(0)
+"""A worker holds no device and no replica, so nothing is local to it."""
+
+
+class Gateway:
+    """Call `open` first. It accepts connections after the first heartbeat, and is the `Directory` of its channels."""
+
+    _store: ErasureBlockStore
+    _server: S3Server
+
+    def __init__(self, basics: ProcessContext, config: WorkerConfig, line: IpcClient, tasks: Tasks) -> None:
+        self._basics, self._config, self._line, self._tasks = basics, config, line, tasks
+        self._news = DaemonState(credential=basics.identity.credential, addresses={}, groups={})
+        self._silent: set[NodeId] = set()
+        self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
+        self._databases = GuestDatabases(basics.paths.groups, OsFiles())
+        self._daemon = DaemonPeer(line, CounterReader(config.board), self._databases)
+        host = ConsensusProxy(basics.identity.node_id, self._daemon, self._databases, tasks)
+        self._meta = MetaClient(
+            node=NO_NODE,
+            host=host,
+            databases=self._databases,
+            peers=self._daemon,
+            clock=basics.clock,
+            rng=basics.rng,
+            freshness=DaemonFreshness(host, self._daemon, basics.clock),
+        )
+        self._triage = Triage(self._meta.view, self._databases)
+        self._tally = IncrementTracker()
+        self._forwarder = Forwarder(line, tasks, self._is_plain)
+        self._finished = FinishedRequests()
+        self._accepting = self._leaving = False
+
+    async def open(self, stack: AsyncExitStack) -> Handlers:
+        """Builds the server. Returns what the daemon may call. Raises InvalidArgument node.bad_certificate."""
+        basics, meta, settings = self._basics, self._meta, self._basics.settings
+        keeper = KeyringSync(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
+        stack.callback(meta.view.watch(keeper.refresh))
+        _ = await stack.enter_async_context(tracing_to_collector(settings, meta.view))
+        stack.push_async_callback(self._channels.close)
+        hatch = stack.enter_context(socket.socket(fileno=self._config.hatch))
+        dialer = LocalDialer(self._channels, self._config.bulk, basics.identity.node_id, hatch)
+        remote = RemoteFragments(self._channels, basics.clock, dialer)
+        stack.push_async_callback(remote.close)
+        router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(basics.clock), remote)
+        depots = tiers_on(basics, meta, await stack.enter_async_context(open_remotes(basics, meta)))
+        self._store = block_store(basics, meta, ControlTopology(basics.identity.node_id, meta.view), router, depots)
+        stack.push_async_callback(self._store.close)
+        context = await stack.enter_async_context(open_objects(basics, meta, self._store))
+        context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, basics.clock)
+        upkeep = WorkerRunner(self._tasks, basics.clock, basics.rng)
+        upkeep.add(TrimWorker())
+        if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
+            upkeep.add(tls)
+        middleware = Middleware()
+        middleware.observers.append(self._finished.add)
+        self._server = S3Server(
+            ObjectService(context),
+            ControlCredentials(meta.view, meta.freshness, basics.keyring),
+            basics.clock,
+            gateway_options(settings, self._config.connections, tls, among=settings.gateway.workers),
+            self._forwarder,
+            middleware,
+        )
+        self._server.admission = ListenerState(basics.identity.node_id, meta.view.topology_or_none).admission
+        return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain}
+
+    def leave(self) -> None:
+        """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""
+        self._leaving = True
+
+    def address(self, node_id: NodeId) -> str:
+        if node_id not in self._news.addresses:
+            raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
+        return self._news.addresses[node_id]
+
+    def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
+        self._daemon.catch_up()
+        return self._triage.is_plain(head, operation)
+
+    async def _heartbeat(self, call: IpcCall) -> bytes:
+        if call.payload:
+            self._learn(DaemonState.model_validate_json(call.payload))
+        self._daemon.catch_up()
+        if not self._accepting:
+            self._accepting = True
+            _ = self._server.start_on([socket.socket(fileno=number) for number in self._config.sockets])
+        store, lines = self._store, self._server.logs.hand_over(LOG_BYTES_MAX)
+        meter = self._databases.meter
+        traffic = meter.take(KEY_CHARACTERS_MAX)
+        full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
+        silent, self._silent = frozenset(self._silent), set()
+        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
+        return WorkerReport(
+            metrics=self._tally.take(),
+            reports=store.reports.take(REPORT_ITEMS_MAX),
+            leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(REPORT_ITEMS_MAX)],
+            log_lines=lines,
+            traffic=traffic,
+            counts=self._server.meter.take(),
+            requests=self._finished.take(),
+            silent=silent,
+            more=bool(store.reports or store.leftovers or self._finished) or full,
+            active=self._server.active,
+            leaving=self._leaving,
+        ).encode()
+
+    def _learn(self, news: DaemonState) -> None:
+        before, self._news = self._news, news
+        if news.credential != before.credential:
+            self._channels.renew(news.credential, leave_seconds=CALL_SECONDS)
+        for node, _ in before.addresses.items() - news.addresses.items():
+            has_failed = news.addresses.get(node, "").startswith(TUNNEL)
+            self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
+        self._forwarder.suspected = news.suspects
+        self._databases.follow_all(news.groups)
+        self._server.meter.follow(news.objectives)
+
+    async def _drain(self, _call: IpcCall) -> bytes:
+        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        await self._server.stop(self._basics.settings.stop.drain_seconds)
+        return b""
+
+    async def _leave_without_quorum(self) -> None:
+        await until_quorum_is_lost(self._meta, self._basics.clock)
+        self._meta.leave(0.0)

@@ -1,0 +1,137 @@
+"""Metadata in a worker. To `MetaClient` a worker is a replica that never leads, and its daemon is every leader.
+
+A read asks the daemon for a read round and then reads the daemon's database. Commands are encoded here, under sessions
+of the worker's own, and the daemon routes their bytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TypeVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound, NotLeader
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
+from dwd.meta import codec
+from dwd.meta.core.outcome import Outcome, decode_outcome
+from dwd.meta.core.query import Query
+from dwd.meta.freshness import Freshness
+from dwd.meta.local import Consensus
+from dwd.meta.store.guest import GuestDatabases
+from dwd.node.gateway_workers.calls import IpcClient, Verb
+from dwd.node.gateway_workers.change_counters import CounterReader
+from dwd.node.gateway_workers.messages import AGE, ROUND
+from dwd.raft.core.types import ZERO_INDEX
+from dwd.raft.ports import Applied
+from dwd.raft.status import GroupStatus
+from dwd.runtime.observability import tracing
+from dwd.runtime.tasks import Tasks
+
+A = TypeVar("A")
+
+
+class DaemonPeer:
+    """Implements `dwd.meta.peers.Peers`: whichever node is meant, the daemon finds the right one."""
+
+    def __init__(self, line: IpcClient, board: CounterReader, databases: GuestDatabases) -> None:
+        self._line, self._counters, self._databases = line, board, databases
+
+    def catch_up(self) -> None:
+        """Makes this process see control as the daemon sees it now."""
+        if parts := self._counters.look():
+            self._databases.follow(CONTROL_GROUP, self._counters.live)
+            self._databases.changed(parts)
+
+    async def call(self, verb: Verb, group: GroupId, payload: bytes = b"", *, deadline: float | None = None) -> bytes:
+        """Calls the daemon and catches up, because an answer may need keys or layouts that came just before it."""
+        answer = await self._line.call(verb, group, payload, deadline=deadline)
+        self.catch_up()
+        return answer
+
+    async def propose(self, _node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
+        return decode_outcome(await self.call(Verb.PROPOSE, group, payload, deadline=deadline))
+
+    async def answer(self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+        encoded = await self.call(Verb.ANSWER, group, codec.encode_question(query), deadline=deadline)
+        found: A = codec.decode_answer(encoded)
+        return found
+
+    def leader_changed(self, group: GroupId, leader: NodeId) -> None:
+        """Does nothing, since the daemon stays the one to ask."""
+
+
+class ConsensusProxy:
+    """Implements `dwd.meta.local.Consensus` for a process that takes no part in it."""
+
+    def __init__(self, node: NodeId, daemon: DaemonPeer, databases: GuestDatabases, tasks: Tasks) -> None:
+        self._node, self._daemon, self._databases, self._tasks = node, daemon, databases, tasks
+        self._waiting: dict[GroupId, list[asyncio.Future[LogIndex]]] = {}
+
+    async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
+        """Shares one call among the reads of one turn of the loop. No read joins a call that has left."""
+        if group not in self._waiting:
+            _ = self._tasks.spawn(self._round(group, deadline), name="read round")
+        waiter: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
+        self._waiting.setdefault(group, []).append(waiter)
+        with tracing.span("raft.read_index", group=group):
+            return await waiter
+
+    async def _round(self, group: GroupId, deadline: float) -> None:
+        waiters = self._waiting.pop(group)
+        try:
+            index, live = ROUND.unpack(await self._daemon.call(Verb.READ_ROUND, group, deadline=deadline))
+        except DwError as error:
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_exception(error)
+        else:
+            self._databases.follow(group, live)
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(index)
+
+    async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> Applied:
+        del payload, deadline
+        raise NotLeader("raft.not_leader", "a gateway worker leads no group", group=group, leader_node=self._node)
+
+    def status(self, group: GroupId) -> GroupStatus:
+        raise NotFound("raft.no_such_group", "a gateway worker is a member of no group", group=group)
+
+    def serves(self, group: GroupId) -> bool:
+        return group in self._databases.sound
+
+    def leads(self, _group: GroupId) -> bool:
+        return False
+
+    def applied(self, _group: GroupId) -> LogIndex:
+        return ZERO_INDEX
+
+    def leader_node(self, _group: GroupId) -> NodeId:
+        return self._node
+
+    def groups(self) -> tuple[GroupId, ...]:
+        return ()
+
+    def last_contact(self, _node: NodeId) -> float:
+        return float("inf")
+
+    def watch(self, _group: GroupId, _callback: object) -> Callable[[], None]:
+        return lambda: None
+
+
+class DaemonFreshness(Freshness):
+    """Relies on the daemon's confirmations, and requests the latest when its own has expired."""
+
+    def __init__(self, host: Consensus, daemon: DaemonPeer, clock: Clock) -> None:
+        super().__init__(host, clock)
+        self._daemon = daemon
+
+    async def ensure(self) -> None:
+        asked, asked_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        (age,) = AGE.unpack(await self._daemon.call(Verb.CONFIRM, CONTROL_GROUP))
+        self._confirmed = asked - age, asked_unix_ms - round(age * 1_000)
+        self.require()
+
+    def _reason(self) -> str:
+        return "this node's copy of control is too old to go by: the daemon has not confirmed it"

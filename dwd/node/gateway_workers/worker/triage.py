@@ -1,0 +1,104 @@
+"""Decides which requests a worker carries out itself: the frequent ones that need no other region, no backup, no
+check and no record in the audit trail.
+
+Invariant: where a bucket changes after this decision, the request meets a port that is not plugged in and is told to
+try again. It is never answered at a weaker level.
+"""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.middleware import EFFECTS
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.regions import Federation
+from dwd.base.replication import Consistency, RpoGuard
+from dwd.base.upload_ids import other_home
+from dwd.features.audit.recording.hook.levels import Levels
+from dwd.features.audit.wiring import is_guarded
+from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
+from dwd.features.backup.restore.core.spec import KIND as RESTORE
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
+from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.store.guest import GuestDatabases
+from dwd.meta.view import ControlView
+from dwd.net.middleware.request import Audit, Effect
+from dwd.objects.consistency import HEADER
+from dwd.objects.read_through import open_seeding
+
+FREQUENT = frozenset(
+    {
+        Operation.GET_OBJECT,
+        Operation.HEAD_OBJECT,
+        Operation.PUT_OBJECT,
+        Operation.POST_OBJECT,
+        Operation.DELETE_OBJECT,
+        Operation.DELETE_OBJECTS,
+        Operation.LIST_OBJECTS,
+        Operation.LIST_OBJECTS_V2,
+        Operation.LIST_VERSIONS,
+        Operation.CREATE_UPLOAD,
+        Operation.UPLOAD_PART,
+        Operation.COMPLETE_UPLOAD,
+    }
+)
+_DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
+
+
+class Triage:
+    """Also implements `dwd.objects.restores_port.Restores`, for a restore that begins in the middle of a request."""
+
+    def __init__(self, view: ControlView, databases: GuestDatabases) -> None:
+        self._view, self._databases = view, databases
+        self._levels = Levels()
+
+    def is_plain(self, head: RequestHead, operation: Operation) -> bool:
+        """Returns whether the worker can do all that the request needs. In any doubt it cannot."""
+        if operation not in FREQUENT or CONTROL_GROUP not in self._databases.sound or not head.bucket.isascii():
+            return False
+        try:
+            row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
+            if row is None or row.state is not BucketState.ACTIVE or self.are_running():
+                return False
+            asks_backup = row.object_lock and operation in _DELETIONS and self._view.has_records(ATTEMPT_KIND)
+            if asks_backup or self._is_audited(row.name, operation) or is_guarded(self._view, row.name):
+                return False
+            federation = self._view.federation()
+            if federation is not None and other_home(head.query.get("uploadId", ""), federation):
+                return False
+            return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
+        except DwError:
+            return False
+
+    def are_running(self) -> bool:
+        jobs = self._view.live_jobs()
+        return bool(jobs) and any(job.kind == RESTORE for job in jobs)
+
+    async def find(self, *_: object, **__: object) -> None:
+        raise Unavailable("restore.not_here_yet", "a restore has just begun", hint="try again")
+
+    def cover(self, *_: object, **__: object) -> bool:
+        return self.are_running() or self._view.has_records(ATTEMPT_KIND)
+
+    async def unplaced(self, *_: object, **__: object) -> None:
+        if self.cover():
+            await self.find()
+
+    async def has_unplaced(self, *_: object, **__: object) -> bool:
+        return self.cover()
+
+    def _is_audited(self, bucket: str, operation: Operation) -> bool:
+        level = self._levels.of(self._view.topology(), bucket)
+        return level > (Audit.WRITES if EFFECTS[operation] in {Effect.READ, Effect.LIST} else Audit.OFF)
+
+    def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
+        view, settings = self._view, self._view.replication(row.name)
+        return (
+            settings.consistency in {Consistency.LOCAL, Consistency.EVENTUAL}
+            and settings.rpo_guard is RpoGuard.OFF
+            and not settings.read_through
+            and view.pact(row.name) is None
+            and not open_seeding(view, federation.own, settings, row.name)
+            and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
+        )

@@ -1,0 +1,126 @@
+"""`dwd join TOKEN`: adds this machine to a running cluster.
+
+The node's id and keys are saved before the cluster is contacted, so an interrupted join is retried as the same node.
+The identity is written last, which completes the join.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, field
+
+from dwd.api.admin.join_request import JoiningNode
+from dwd.api.admin.rpc.join_client import ask_to_join
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import AlreadyExists, Corrupt, DwError
+from dwd.base.ids import ID_BITS, NodeId, hex_id, parse_hex_id
+from dwd.meta.core.control.rows import Domain, NodeAddresses
+from dwd.meta.core.versions import NEWEST
+from dwd.net.keys.keyring import decrypt_keyring
+from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of, new_key_pair
+from dwd.net.pki import identity as identities
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.identity import Identity
+from dwd.net.pki.tokens import cluster_of_token, decode_token
+from dwd.net.pki.trust import authority_names
+from dwd.node.config.settings import Settings
+from dwd.node.paths import Paths, paths_of, save_peers
+from dwd.node.removal import require_not_removed
+from dwd.runtime import portable
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import write_private
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Pending:
+    """The saved state of a join in progress."""
+
+    node: NodeId
+    request: bytes
+    key: bytes = field(repr=False)
+    sealing: NodeKeyPair = field(repr=False)
+
+
+async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -> Identity:
+    """Joins the token's cluster and returns the node's identity. A repeated call returns the same identity.
+
+    Raises InvalidArgument (token), AlreadyExists (a node of another cluster, or the name is taken), PermissionDenied
+    (token used or unknown), Unavailable (no node answers).
+    """
+    paths = paths_of(settings)
+    if identities.exists(paths.identity):
+        return _joined_before(paths, token_text, clock)
+    token = decode_token(token_text, clock=clock)
+    pending = _pending(paths, rng)
+    newcomer = JoiningNode(
+        node=pending.node,
+        name=settings.node.name,
+        request=pending.request,
+        sealing_key=pending.sealing.public,
+        addresses=NodeAddresses(
+            grpc=str(settings.advertise), s3=str(settings.listen.s3), admin=str(settings.listen.admin)
+        ),
+        domain=Domain(region=settings.node.region, zone=settings.node.zone, rack=settings.node.rack),
+        version_newest=NEWEST,
+    )
+    admitted = await ask_to_join(token, newcomer)
+    known = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
+    if admitted.cluster != token.cluster_id or not known:
+        raise Corrupt("join.other_cluster", "the answer came from another cluster than the token's")
+    decrypt_keyring(pending.sealing, admitted.sealed_keyring)  # fails the join if it cannot be decrypted
+    credential = Credential(
+        cluster_id=admitted.cluster,
+        authority=admitted.authority,
+        certificate=admitted.certificate,
+        key=pending.key,
+    )
+    write_private(paths.keyring, admitted.sealed_keyring)
+    save_peers(OsFiles(), paths, admitted.nodes)
+    identity = Identity(
+        node_id=pending.node, node_name=settings.node.name, credential=credential, sealing=pending.sealing
+    )
+    identities.create(paths.identity, identity)
+    paths.joining.unlink(missing_ok=True)
+    return identity
+
+
+def _joined_before(paths: Paths, token_text: str, clock: Clock) -> Identity:
+    """Return the identity of a node that joined before. Raises AlreadyExists unless it belongs to the token's cluster,
+    SafetyRefused when it was removed from it.
+    """
+    cluster, found = cluster_of_token(token_text), identities.load(paths.identity, clock=clock)
+    if found.cluster_id != cluster:
+        raise AlreadyExists(
+            "node.already_initialised",
+            f"{paths.identity} holds the identity of a node of cluster {found.cluster_id}, the token is of {cluster}",
+            hint="start it: `dwd run`; or give the new node an identity_dir and a data_dir of its own",
+        )
+    require_not_removed(OsFiles(), paths, found)
+    return found
+
+
+def _pending(paths: Paths, rng: Rng) -> _Pending:
+    """Returns the join in progress, or starts one."""
+    if portable.exists(paths.joining):
+        try:
+            document = json.loads(paths.joining.read_text())
+            return _Pending(
+                node=NodeId(parse_hex_id(document["node_id"])),
+                request=document["request"].encode(),
+                key=document["key"].encode(),
+                sealing=key_pair_of(bytes.fromhex(document["sealing"])),
+            )
+        except (ValueError, KeyError, TypeError, DwError) as error:
+            raise Corrupt(
+                "join.state_damaged", f"{paths.joining} cannot be read", hint="remove it and join with a new token"
+            ) from error
+    wanted, sealing = request_certificate(), new_key_pair()
+    pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=wanted.request, key=wanted.key, sealing=sealing)
+    document = {
+        "node_id": hex_id(pending.node),
+        "request": pending.request.decode(),
+        "key": pending.key.decode(),
+        "sealing": sealing.private.hex(),
+    }
+    write_private(paths.joining, json.dumps(document).encode())
+    return pending

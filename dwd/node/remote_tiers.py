@@ -1,0 +1,33 @@
+"""Connects this node to remote S3 servers, for transfers and for remote tiers."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from dwd.meta.client import MetaClient
+from dwd.node.context import ProcessContext
+from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.transfer.remotes import Remotes
+
+
+@asynccontextmanager
+async def open_remotes(basics: ProcessContext, meta: MetaClient) -> AsyncIterator[Remotes]:
+    """Yields the remotes, and closes their connections on exit."""
+    remotes = Remotes(meta=meta, ring=basics.keyring, clock=basics.clock, rng=basics.rng)
+    try:
+        yield remotes
+    finally:
+        await remotes.close()
+
+
+def tiers_on(basics: ProcessContext, meta: MetaClient, remotes: Remotes) -> RemoteTiers:
+    """Returns the remote tiers, which store the blocks of some storage classes."""
+    return RemoteTiers(
+        remotes=remotes,
+        meta=meta,
+        keys=ObjectKeys(basics.keyring, meta.view),
+        cluster=basics.identity.cluster_id,
+        clock=basics.clock,
+    )

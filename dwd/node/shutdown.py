@@ -1,0 +1,49 @@
+"""Shuts a node down gracefully, so that no request fails.
+
+    /health/ready fails -> leaderships are handed over, and load balancers notice -> connections drain -> all else stops
+
+Requests go to leaders elsewhere by the time the listeners close. The node votes and serves fragments to the end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.admission import Admission
+from dwd.cluster.failover.listener_state import ListenerState
+from dwd.meta.quorum_watch import until_quorum_is_lost
+from dwd.node.context import NodeContext
+from dwd.node.metadata import Metadata
+from dwd.runtime.tasks import Tasks
+
+FAILED_DRAIN_SECONDS = 2.0
+"""A failed node rejects new requests, and gives those in progress this long to finish."""
+
+
+class GracefulShutdown:
+    """`begin` is called first when the node stops. The listeners then share the time that is left."""
+
+    def __init__(self, node_context: NodeContext, metadata: Metadata, door: ListenerState, tasks: Tasks) -> None:
+        self._times, self._clock = node_context.settings.stop, node_context.clock
+        self._metadata, self._door, self._tasks = metadata, door, tasks
+        self._cut_at = float("-inf")
+
+    async def begin(self, *, failed: bool) -> None:
+        """Returns when the listeners may close."""
+        if failed:
+            self._door.stop(Admission.CLOSED)
+            self._metadata.leave()
+            self._cut_at = self._clock.monotonic() + FAILED_DRAIN_SECONDS
+            return
+        self._door.stop(Admission.CLOSING)
+        _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
+        _ = await asyncio.gather(self._metadata.host.depart(), asyncio.sleep(self._times.notice_seconds))
+        self._cut_at = self._clock.monotonic() + self._times.drain_seconds
+
+    def seconds_left(self) -> float:
+        """Returns how long requests in progress may still take."""
+        return max(0.0, self._cut_at - self._clock.monotonic())
+
+    async def _leave_without_quorum(self) -> None:
+        await until_quorum_is_lost(self._metadata.client, self._clock)
+        self._metadata.leave(0.0)

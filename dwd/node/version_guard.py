@@ -1,0 +1,102 @@
+"""Stops a node whose binary is too old for its cluster, and records the data's version for the next binary."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+
+import structlog
+
+from dwd.base.errors import DwError, NotFound, VersionRefused
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import SERIES, series_at
+from dwd.meta.client import MetaClient
+from dwd.meta.local import Consensus
+from dwd.net.pki.identity import mark_finalized
+from dwd.node.context import NodeContext
+from dwd.node.data_marker import read_marker, write_marker
+from dwd.node.metadata import Metadata
+from dwd.node.paths import Paths
+from dwd.runtime.files import Files
+from dwd.runtime.worker import Progress
+
+_OUTRUN = "meta.version_newer"
+_log = structlog.get_logger("dwd.node")
+
+
+class VersionGuard:
+    """Reads only memory until a version changes. `on_outside` stops the node."""
+
+    name = "node.window"
+    idle_seconds = 5.0
+
+    def __init__(
+        self,
+        *,
+        host: Consensus,
+        meta: MetaClient,
+        files: Files,
+        paths: Paths,
+        on_outside: Callable[[VersionRefused], None],
+    ) -> None:
+        self._host = host
+        self._meta = meta
+        self._files = files
+        self._path = paths.owner
+        self._on_outside = on_outside
+        self._identity = paths.identity
+        self._marked = 0
+        self._writing = threading.Lock()  # a write that was cancelled may still run when the node stops
+
+    async def work(self) -> Progress:
+        try:
+            self._require_inside()
+        except VersionRefused as refusal:
+            self._on_outside(refusal)
+        else:
+            await self.mark()
+        return Progress.IDLE
+
+    async def mark(self) -> None:
+        """Saves the highest active version of the local groups. Raises StorageFailed, Corrupt."""
+        version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
+        # A new replica climbs through all earlier versions, which says nothing about its cluster.
+        if version != self._marked and version >= SERIES[0].version:
+            await asyncio.to_thread(self._write, version)
+
+    def _write(self, version: int) -> None:
+        with self._writing:
+            if (found := read_marker(self._files, self._path)).version != version:
+                write_marker(self._files, self._path, cluster=found.cluster, node=found.node, version=version)
+            # The identity outlives a data directory that was emptied.
+            mark_finalized(self._identity, series_at(version).name if version > SERIES[0].version else "")
+            self._marked = version
+
+    def _require_inside(self) -> None:
+        """Detects a version that the marker does not show, because this node was down or its data is new."""
+        if not self._host.serves(CONTROL_GROUP):
+            with suppress(NotFound):
+                failed = self._host.status(CONTROL_GROUP).failed
+                if isinstance(failed, VersionRefused) and failed.code == _OUTRUN:
+                    raise failed
+
+
+@asynccontextmanager
+async def guard_version(node_context: NodeContext, metadata: Metadata) -> AsyncIterator[VersionGuard]:
+    """Saves the version once more on exit, because a rollback starts the earlier binary immediately."""
+    worker = VersionGuard(
+        host=metadata.host,
+        meta=metadata.client,
+        files=node_context.files,
+        paths=node_context.paths,
+        on_outside=node_context.on_fatal,
+    )
+    try:
+        yield worker
+    finally:
+        try:
+            await worker.mark()
+        except DwError as error:
+            _log.error("the active version cannot be written down", code=error.code, error=error.message)

@@ -1,0 +1,170 @@
+"""The one decision on a request: policy, ownership, access control lists and the block on public access together.
+
+In this order: the owner may always handle the bucket's policy, so that no policy locks everybody out; what the policy
+denies is denied, to the owner too; a bucket that keeps out the public lets nobody else in while its policy is public;
+owners may do everything; then what the policy or a list allows. Nothing else is allowed.
+
+A policy allows nothing on objects that belong to somebody else than the bucket's owner, and that owner may delete such
+objects but not read them.
+
+The loser of a conflict between regions may get a key of its own. Nothing is allowed on that key which is not allowed on
+the one that it was written to.
+
+Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import Enum
+
+from dwd.base.conflict_keys import CONFLICT_MARK, original_key
+from dwd.objects.access.acl import Acl, granted
+from dwd.objects.access.actions import Action
+from dwd.objects.access.context import Context
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.policy import Policy
+from dwd.objects.access.principals import Principal
+from dwd.objects.access.public import NOTHING_BLOCKED, PublicAccessBlock
+
+
+class Reason(Enum):
+    """What settled it, for people."""
+
+    KEEPS_POLICY = "the bucket's owner may always see, replace and remove its policy"
+    POLICY_DENIES = "the bucket's policy denies it"
+    KEPT_PRIVATE = "the bucket's policy is public, and its public access block then lets in nobody but the owner"
+    OWNS_BUCKET = "the bucket is theirs"
+    OWNS_OBJECT = "the object is theirs"
+    OWNS_UPLOAD = "the upload is theirs"
+    ADMINISTRATOR = "they are an administrator"
+    POLICY_ALLOWS = "the bucket's policy allows it"
+    BUCKET_ACL = "the bucket's access control list grants it"
+    OBJECT_ACL = "the object's access control list grants it"
+    NOT_ALLOWED = "nothing allows it"
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    allowed: bool
+    reason: Reason
+    statement: str = ""
+    """Of the policy, where that settled it."""
+
+    def __str__(self) -> str:
+        named = f" ({self.statement})" if self.statement else ""
+        return f"{'allowed' if self.allowed else 'denied'}: {self.reason.value}{named}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BucketRules:
+    """What a bucket says on access. `policy_is_public` as `dwd.objects.access.public` judges it."""
+
+    owner: str
+    ownership: Ownership = Ownership.ENFORCED
+    policy: Policy | None = None
+    policy_is_public: bool = False
+    acl: Acl = ()
+    block: PublicAccessBlock = NOTHING_BLOCKED
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ObjectRules:
+    """What an object or upload says on access."""
+
+    owner: str
+    acl: Acl = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """`found`: the object or upload that `key` names, for actions that look at one."""
+
+    action: Action
+    principal: Principal
+    context: Context
+    bucket: str
+    key: str | None = None
+    found: ObjectRules | None = None
+
+    @property
+    def resource(self) -> str:
+        """As policies name it behind `arn:aws:s3:::`."""
+        return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
+
+
+_KEEPING_POLICY = frozenset({Action.GET_BUCKET_POLICY, Action.PUT_BUCKET_POLICY, Action.DELETE_BUCKET_POLICY})
+_ON_UPLOADS = frozenset({Action.ABORT_MULTIPART_UPLOAD, Action.LIST_MULTIPART_UPLOAD_PARTS})
+_IN_THE_BUCKET = _ON_UPLOADS | {
+    Action.BYPASS_GOVERNANCE_RETENTION,
+    Action.DELETE_OBJECT,
+    Action.DELETE_OBJECT_VERSION,
+    Action.PUT_OBJECT,
+}
+"""Actions on objects that are the affair of the bucket's owner, whoever owns what is there."""
+
+
+def decide(request: Request, rules: BucketRules) -> Decision:
+    """Raises InvalidArgument access.value_too_long."""
+    principal = request.principal
+    owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
+    if owns and request.action in _KEEPING_POLICY:
+        return Decision(allowed=True, reason=Reason.KEEPS_POLICY)
+    decision = _refusal(request, rules, owns=owns) or _permission(request, rules, owns=owns)
+    if rules.policy is None or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
+        return decision
+    original = original_key(request.key)
+    return decision if original is None else decide(replace(request, key=original), rules)
+
+
+def _refusal(request: Request, rules: BucketRules, *, owns: bool) -> Decision | None:
+    """What stands whatever else allows the request."""
+    if rules.policy is None:
+        return None
+    denied = rules.policy.denial(request.action, request.principal, request.resource, request.context)
+    if denied is not None:
+        return Decision(allowed=False, reason=Reason.POLICY_DENIES, statement=denied.label)
+    if rules.block.restrict_public_buckets and rules.policy_is_public and not (owns or request.principal.service):
+        return Decision(allowed=False, reason=Reason.KEPT_PRIVATE)
+    return None
+
+
+def _permission(request: Request, rules: BucketRules, *, owns: bool) -> Decision:
+    action, principal, found = request.action, request.principal, request.found
+    if principal.admin:
+        return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
+    theirs = found is not None and bool(principal.user) and found.owner == principal.user
+    if _is_foreign(request, rules):
+        if theirs:
+            return Decision(allowed=True, reason=Reason.OWNS_OBJECT)
+    elif owns:
+        return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
+    elif theirs and action in _ON_UPLOADS:
+        return Decision(allowed=True, reason=Reason.OWNS_UPLOAD)
+    elif rules.policy is not None:
+        allowed = rules.policy.permission(action, principal, request.resource, request.context)
+        if allowed is not None:
+            return Decision(allowed=True, reason=Reason.POLICY_ALLOWS, statement=allowed.label)
+    return _granted(request, rules)
+
+
+def _is_foreign(request: Request, rules: BucketRules) -> bool:
+    """Whether somebody else than the bucket's owner has the say on the object."""
+    found = request.found
+    return (
+        found is not None
+        and found.owner != rules.owner
+        and rules.ownership is not Ownership.ENFORCED
+        and request.action not in _IN_THE_BUCKET
+    )
+
+
+def _granted(request: Request, rules: BucketRules) -> Decision:
+    if rules.ownership is not Ownership.ENFORCED:
+        action, principal, found = request.action, request.principal, request.found
+        ignored = rules.block.ignore_public_acls
+        if granted(action, principal, rules.acl, on_bucket=True, without_public=ignored):
+            return Decision(allowed=True, reason=Reason.BUCKET_ACL)
+        if found and granted(action, principal, found.acl, on_bucket=False, without_public=ignored):
+            return Decision(allowed=True, reason=Reason.OBJECT_ACL)
+    return Decision(allowed=False, reason=Reason.NOT_ALLOWED)

@@ -1,0 +1,249 @@
+"""Reading a policy document: JSON in, statements out, and the error that AWS gives for what is wrong with it.
+
+What could not take effect is refused: an action that none of the resources has, a condition that no request can meet.
+
+Source: AWS IAM "Grammar of the IAM JSON policy language"; S3 "Policies and permissions in Amazon S3" (20 KB).
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from functools import cache
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.validation.fields import declare
+from dwd.base.work import Work, finish
+from dwd.objects.access.actions import Action, actions_like
+from dwd.objects.access.conditions import Condition, read_condition
+from dwd.objects.access.keys import goes_with
+from dwd.objects.access.malformed import FIELD, POLICY_BYTES_MAX, PolicyRule, malformed
+from dwd.objects.access.patterns import SCANS_MAX
+from dwd.objects.access.policy import Policy, Statement
+from dwd.objects.access.principals import read_principals
+from dwd.objects.access.texts import match_of
+
+VERSIONS = ("2008-10-17", "2012-10-17")
+
+_ARN = "arn:aws:s3:::"
+_OPEN = re.compile(r"[*$]")
+"""Where a pattern stops being the beginning of what it matches."""
+_FIELDS = ("Version", "Id", "Statement")
+_STATEMENT_FIELDS = (
+    "Sid",
+    "Effect",
+    "Principal",
+    "NotPrincipal",
+    "Action",
+    "NotAction",
+    "Resource",
+    "NotResource",
+    "Condition",
+)
+
+
+class PolicyField:
+    """Explains and tries policies for `dwctl validate`."""
+
+    name = FIELD
+    about = "A bucket's policy. A test takes it for the first bucket that it names, and does not look users up."
+    accepts = tuple((rule.name.lower(), rule.value) for rule in PolicyRule)
+
+    def check(self, text: str) -> None:
+        named = re.search(rf"{_ARN}([a-z0-9.-]+)", text)
+        finish(read_policy(text.encode(errors="surrogatepass"), named[1] if named else "bucket"))
+
+
+declare(PolicyField())
+
+
+def read_policy(data: bytes, bucket: str) -> Work[Policy]:
+    """The policy of a bucket, a statement at a time. Raises InvalidArgument access.malformed_policy."""
+    require_size(len(data))
+    fields = _parse(data)
+    _refuse_unknown(fields, _FIELDS)
+    version = fields.get("Version", "2008-10-17")
+    if version not in VERSIONS:
+        raise malformed(PolicyRule.VERSION, "The policy must contain a valid version string")
+    if "Statement" not in fields:
+        raise malformed(PolicyRule.GRAMMAR, "Missing required field Statement")
+    given = fields["Statement"] if isinstance(fields["Statement"], list) else [fields["Statement"]]
+    if not given:
+        raise malformed(PolicyRule.GRAMMAR, "Could not parse the policy: Statement is empty!")
+    statements = []
+    for number, one in enumerate(given, start=1):
+        yield
+        if not isinstance(one, dict):
+            raise malformed(
+                PolicyRule.GRAMMAR, "Could not parse the policy: a statement is not an object", statement=number
+            )
+        try:
+            statements.append(_read_statement(one, number, bucket, variables=version == "2012-10-17"))
+        except InvalidArgument as error:
+            error.fields.setdefault("statement", str(one.get("Sid") or number)[:128])
+            raise
+    return Policy(tuple(statements))
+
+
+def require_size(length: int) -> None:
+    """Raises InvalidArgument access.malformed_policy for a document that is too long, also before it is there."""
+    if length > POLICY_BYTES_MAX:
+        raise malformed(
+            PolicyRule.SIZE, "Policy exceeds the maximum allowed document size.", max_size_allowed=POLICY_BYTES_MAX
+        )
+
+
+def _parse(data: bytes) -> dict[str, object]:
+    if not data.startswith(b"{"):
+        raise malformed(PolicyRule.JSON, "Policies must be valid JSON and the first byte must be '{'")
+    try:
+        found: dict[str, object] = json.loads(data.decode(), object_pairs_hook=_object)
+        text = json.dumps(found, ensure_ascii=False)
+        text.encode()  # half of a surrogate pair could never be shown again
+    except (ValueError, RecursionError):
+        raise malformed(PolicyRule.JSON, "This policy contains invalid Json") from None
+    if _scans(text) > SCANS_MAX:
+        raise malformed(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")
+    return found
+
+
+def _scans(document: str) -> int:
+    """Count the pieces of patterns that are looked for character by character (`dwd.objects.access.patterns`): those
+    with a ? between two stars.
+    """
+    unescaped = document.replace("\\\\", "").replace('\\"', "")
+    return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
+
+
+def _object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    found = dict(pairs)
+    if len(found) != len(pairs):
+        raise ValueError("a name is given twice")
+    return found
+
+
+def _read_statement(given: dict[str, object], number: int, bucket: str, *, variables: bool) -> Statement:
+    _refuse_unknown(given, _STATEMENT_FIELDS)
+    effect = given.get("Effect")
+    if effect is None:
+        raise malformed(PolicyRule.GRAMMAR, "Missing required field Effect")
+    if effect not in ("Allow", "Deny"):
+        raise malformed(PolicyRule.GRAMMAR, f"Invalid effect: {str(effect)[:128]}")
+    allows = effect == "Allow"
+    principals, others = _either(given, "Principal")
+    if allows and others:
+        raise malformed(
+            PolicyRule.PRINCIPAL,
+            "Allow with NotPrincipal is not supported: it would let in everybody else",
+            hint="allow Principal, and deny NotPrincipal",
+        )
+    listed, other_actions = _either(given, "Action")
+    named = [actions_like(text) for text in dict.fromkeys(_texts(listed, "action"))]
+    actions = frozenset[Action]().union(*named)
+    wanted, other_resources = _either(given, "Resource")
+    resources = tuple(_resource(text, bucket) for text in _texts(wanted, "resource"))
+    conditions = tuple(_read_conditions(given.get("Condition"), variables=variables))
+    if not other_actions:
+        _refuse_idle(named, () if other_resources else resources, conditions)
+    sid = given.get("Sid", "")
+    if not isinstance(sid, str):
+        raise malformed(PolicyRule.GRAMMAR, "Invalid Sid in policy")
+    open_ended = cache(lambda: match_of((text for text in resources if text.endswith("*")), variables=variables))
+    return Statement(
+        label=sid or f"statement {number}",
+        allows=allows,
+        principals=read_principals(principals, others=others),
+        actions=frozenset(Action) - actions if other_actions else actions,
+        resources=match_of(resources, variables=variables),
+        resource_patterns=resources,
+        open_resources=lambda text, context: open_ended()(text, context),  # noqa: PLW0108  (compiled when first used)
+        other_resources=other_resources,
+        conditions=conditions,
+    )
+
+
+def _resource(text: str, bucket: str) -> str:
+    """What stands behind `arn:aws:s3:::`. Raises where that is neither the bucket nor something in it."""
+    name = text.removeprefix(_ARN)
+    start = _OPEN.split(name, maxsplit=1)[0]
+    possible = (start != name or len(name) >= len(bucket)) and all(
+        wanted in {found, "?"} for wanted, found in zip(start, f"{bucket}/", strict=False)
+    )
+    if name == text or not possible:
+        raise malformed(PolicyRule.RESOURCE, "Policy has invalid resource", resource=text[:128])
+    return name
+
+
+def _read_conditions(given: object, *, variables: bool) -> Iterator[Condition]:
+    if given is None:
+        return
+    if not isinstance(given, dict):
+        raise malformed(PolicyRule.CONDITION, "Invalid Condition in policy")
+    for name, keys in given.items():
+        if not isinstance(keys, dict) or not keys:
+            raise malformed(PolicyRule.CONDITION, f"Invalid Condition in policy : {name[:128]}")
+        for key, values in keys.items():
+            yield read_condition(name, key, _texts(values, "condition value"), variables=variables)
+
+
+def _refuse_idle(named: list[frozenset[Action]], resources: tuple[str, ...], conditions: tuple[Condition, ...]) -> None:
+    """Each action that is named must have one of the resources, and be able to meet each condition: a denial that never
+    takes effect would be a hole.
+    """
+    buckets = not resources or any("/" not in text for text in resources)
+    objects = not resources or any("/" in text or "*" in text for text in resources)
+    for actions in named:
+        if not any(objects if action.on_objects else buckets for action in actions):
+            raise malformed(
+                PolicyRule.RESOURCE,
+                "Action does not apply to any resource(s) in statement",
+                hint="objects are arn:aws:s3:::BUCKET/*, the bucket itself is arn:aws:s3:::BUCKET",
+            )
+        for condition in conditions:
+            if not goes_with(condition.key, actions):
+                raise malformed(
+                    PolicyRule.CONDITION,
+                    "Conditions do not apply to combination of actions and resources in statement",
+                    key=condition.key[:128],
+                )
+
+
+def _either(given: dict[str, object], name: str) -> tuple[object, bool]:
+    """The element `name`, or that of all but those: just one of them must be there."""
+    negated = f"Not{name}"
+    if name in given and negated in given:
+        raise malformed(PolicyRule.GRAMMAR, f"Statement has both {name} and {negated}")
+    if negated in given:
+        return given[negated], True
+    if name not in given:
+        raise malformed(PolicyRule.GRAMMAR, f"Missing required field {name}")
+    return given[name], False
+
+
+def _texts(given: object, what: str) -> tuple[str, ...]:
+    """One value or several; JSON's numbers and booleans as text."""
+    values = given if isinstance(given, list) else [given]
+    found = tuple(_text(one) for one in values)
+    texts = tuple(one for one in found if one is not None)
+    if not texts or len(texts) != len(found):
+        raise malformed(PolicyRule.GRAMMAR, f"Policy has invalid {what}")
+    return texts
+
+
+def _text(value: object) -> str | None:
+    match value:
+        case str():
+            return value
+        case bool():
+            return "true" if value else "false"
+        case int() | float():
+            return str(value)
+        case _:
+            return None
+
+
+def _refuse_unknown(given: dict[str, object], known: tuple[str, ...]) -> None:
+    for name in given:
+        if name not in known:
+            raise malformed(PolicyRule.GRAMMAR, f"Unknown field {name[:128]}")

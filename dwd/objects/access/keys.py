@@ -1,0 +1,154 @@
+"""The condition keys that policies may ask for, and the actions whose requests can have them.
+
+A key that no request here ever has (of VPCs, organisations, access points) is valid and absent, as it is at AWS for a
+request from elsewhere. A key that does not go with an action is refused: a `Deny` on it would never take effect.
+
+Source: AWS Service Authorization Reference, "Condition keys for Amazon S3"; IAM, "AWS global condition context keys".
+"""
+
+from __future__ import annotations
+
+from dwd.objects.access.actions import Action
+
+_GLOBAL = frozenset(
+    name.lower()
+    for name in (
+        "CalledVia",
+        "CalledViaFirst",
+        "CalledViaLast",
+        "CurrentTime",
+        "EpochTime",
+        "FederatedProvider",
+        "MultiFactorAuthAge",
+        "MultiFactorAuthPresent",
+        "PrincipalAccount",
+        "PrincipalArn",
+        "PrincipalIsAWSService",
+        "PrincipalOrgID",
+        "PrincipalOrgPaths",
+        "PrincipalServiceName",
+        "PrincipalServiceNamesList",
+        "PrincipalType",
+        "Referer",
+        "RequestedRegion",
+        "ResourceAccount",
+        "ResourceOrgID",
+        "ResourceOrgPaths",
+        "SecureTransport",
+        "SourceAccount",
+        "SourceArn",
+        "SourceIdentity",
+        "SourceIp",
+        "SourceOrgID",
+        "SourceOrgPaths",
+        "SourceOwner",
+        "SourceVpc",
+        "SourceVpcArn",
+        "SourceVpce",
+        "TagKeys",
+        "TokenIssueTime",
+        "UserAgent",
+        "ViaAWSService",
+        "VpcSourceIp",
+        "VpceAccount",
+        "VpceOrgID",
+        "VpceOrgPaths",
+        "userid",
+        "username",
+    )
+)
+_TAGGED = ("principaltag/", "requesttag/", "resourcetag/")
+_EVERY_REQUEST = frozenset(
+    name.lower()
+    for name in (
+        "AccessGrantsInstanceArn",
+        "AccessPointNetworkOrigin",
+        "DataAccessPointAccount",
+        "DataAccessPointArn",
+        "ResourceAccount",
+        "TlsVersion",
+        "authType",
+        "signatureAge",
+        "signatureversion",
+        "x-amz-content-sha256",
+    )
+)
+
+_ACLS = {
+    Action.BYPASS_GOVERNANCE_RETENTION,
+    Action.PUT_BUCKET_ACL,
+    Action.PUT_OBJECT,
+    Action.PUT_OBJECT_ACL,
+    Action.PUT_OBJECT_VERSION_ACL,
+}
+_LISTINGS = {Action.LIST_BUCKET, Action.LIST_BUCKET_VERSIONS}
+_NEW_OBJECTS = {Action.BYPASS_GOVERNANCE_RETENTION, Action.PUT_OBJECT}
+_ENCRYPTION = _NEW_OBJECTS | {Action.REPLICATE_OBJECT, Action.UPDATE_OBJECT_ENCRYPTION}
+_NEW_TAGS = _NEW_OBJECTS | {Action.PUT_OBJECT_TAGGING, Action.PUT_OBJECT_VERSION_TAGGING}
+_TAGGED_OBJECTS = {
+    Action.DELETE_OBJECT_TAGGING,
+    Action.DELETE_OBJECT_VERSION_TAGGING,
+    Action.GET_OBJECT,
+    Action.GET_OBJECT_ACL,
+    Action.GET_OBJECT_ATTRIBUTES,
+    Action.GET_OBJECT_TAGGING,
+    Action.GET_OBJECT_VERSION,
+    Action.GET_OBJECT_VERSION_ACL,
+    Action.GET_OBJECT_VERSION_ATTRIBUTES,
+    Action.GET_OBJECT_VERSION_TAGGING,
+    Action.PUT_OBJECT_ACL,
+    Action.PUT_OBJECT_TAGGING,
+    Action.PUT_OBJECT_VERSION_ACL,
+    Action.PUT_OBJECT_VERSION_TAGGING,
+    Action.UPDATE_OBJECT_ENCRYPTION,
+}
+_VERSIONS = {action for action in Action if action.on_objects and "Version" in action.value}
+_LOCKED = {Action.PUT_OBJECT, Action.PUT_OBJECT_RETENTION}
+
+_OF_ACTIONS = {
+    "delimiter": _LISTINGS,
+    "if-match": {Action.DELETE_OBJECT, Action.PUT_OBJECT},
+    "if-none-match": {Action.PUT_OBJECT},
+    "max-keys": _LISTINGS,
+    "object-lock-legal-hold": {Action.PUT_OBJECT, Action.PUT_OBJECT_LEGAL_HOLD},
+    "object-lock-mode": _LOCKED,
+    "object-lock-remaining-retention-days": _LOCKED,
+    "object-lock-retain-until-date": _LOCKED,
+    "objectcreationoperation": {Action.PUT_OBJECT},
+    "prefix": _LISTINGS,
+    "requestobjecttagkeys": _NEW_TAGS,
+    "versionid": _VERSIONS,
+    "x-amz-acl": _ACLS,
+    "x-amz-copy-source": _NEW_OBJECTS,
+    "x-amz-grant-full-control": _ACLS,
+    "x-amz-grant-read": _ACLS,
+    "x-amz-grant-read-acp": _ACLS,
+    "x-amz-grant-write": _ACLS,
+    "x-amz-grant-write-acp": _ACLS,
+    "x-amz-metadata-directive": _NEW_OBJECTS,
+    "x-amz-server-side-encryption": _ENCRYPTION,
+    "x-amz-server-side-encryption-aws-kms-key-id": _ENCRYPTION,
+    "x-amz-server-side-encryption-customer-algorithm": _ENCRYPTION,
+    "x-amz-storage-class": _NEW_OBJECTS | {Action.PUT_OBJECT_ACL, Action.PUT_OBJECT_VERSION_ACL},
+    "x-amz-website-redirect-location": _NEW_OBJECTS,
+}
+_TAGS_OF_ACTIONS = {"existingobjecttag": _TAGGED_OBJECTS, "requestobjecttag": _NEW_TAGS}
+
+
+def is_known_key(key: str) -> bool:
+    """`key` in lower case."""
+    service, _, name = key.partition(":")
+    if service == "aws":
+        return name in _GLOBAL or name.startswith(_TAGGED)
+    tagged, slash, tag = name.partition("/")
+    known = name in _EVERY_REQUEST or name in _OF_ACTIONS or (tagged in _TAGS_OF_ACTIONS and bool(slash and tag))
+    return service == "s3" and known
+
+
+def goes_with(key: str, actions: frozenset[Action]) -> bool:
+    """Whether a request for one of the actions can have the key, which is known."""
+    service, _, name = key.partition(":")
+    if service == "aws" or name in _EVERY_REQUEST:
+        return True
+    able = _OF_ACTIONS.get(name) or _TAGS_OF_ACTIONS[name.partition("/")[0]]
+    return not able.isdisjoint(actions)

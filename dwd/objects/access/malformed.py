@@ -1,0 +1,37 @@
+"""The rules that policies keep, and the one error of those that do not.
+
+Messages are those of AWS where it has one: people search for them.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.base.validation.fields import Refusal, refused
+
+FIELD = "bucket.policy"
+POLICY_BYTES_MAX = 20 * KIB
+
+
+class PolicyRule(Enum):
+    """Names a rule, and says what it allows."""
+
+    SIZE = f"at most {POLICY_BYTES_MAX:,} bytes"
+    JSON = "one JSON object in UTF-8 that begins with { and repeats no name"
+    PATTERN = "only a few patterns with a ? between two *"
+    VERSION = "the Version 2012-10-17 or 2008-10-17"
+    GRAMMAR = (
+        "statements with an Effect (Allow or Deny), Principal, Action and Resource, and optionally Sid and Condition"
+    )
+    PRINCIPAL = '"*", existing users as arn:aws:iam:::user/NAME, or services; NotPrincipal only with Deny'
+    ACTION = "actions of S3, like s3:GetObject or s3:Get*"
+    RESOURCE = "arn:aws:s3:::BUCKET for actions on this bucket, arn:aws:s3:::BUCKET/KEYS for actions on its objects"
+    CONDITION = "operators of IAM with values of their type, on keys that the actions have"
+    VARIABLE = "variables that are condition keys, like ${aws:username}"
+
+
+def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | int) -> InvalidArgument:
+    refusal = Refusal(code="access.malformed_policy", message=message, hint=hint, facts=facts)
+    return refused(FIELD, rule.name.lower(), rule.value, refusal)

@@ -1,0 +1,42 @@
+"""Whether a request is allowed on every object below a prefix. It looks at no object, and says no where in doubt."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.policy import Policy, Statement
+
+_NOT_LITERAL = re.compile(r"[*?$]")
+_OF_OBJECT = "s3:existingobjecttag/"
+
+
+def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
+    """Takes the key as a prefix unless it is `exact`. The answer holds whatever tags the objects have."""
+    owns = request.principal.admin or (bool(rules.owner) and request.principal.user == rules.owner)
+    if rules.ownership is not Ownership.ENFORCED and not owns:  # the owner can turn ACLs off at any time
+        return False
+    certain = []
+    for one in rules.policy.statements if rules.policy else ():
+        if request.action not in one.actions or not one.principals.include(request.principal):
+            continue
+        general = [condition for condition in one.conditions if not condition.key.startswith(_OF_OBJECT)]
+        some, every = _reach(one, request, exact=exact)
+        if not one.allows and some and all(condition.holds(request.context) for condition in general):
+            return False
+        if one.allows and every and len(general) == len(one.conditions):
+            certain.append(one)
+    return decide(request, replace(rules, policy=Policy(tuple(certain)))).allowed
+
+
+def _reach(statement: Statement, request: Request, *, exact: bool) -> tuple[bool, bool]:
+    """Returns whether the statement may name some of the keys, and whether it names all of them."""
+    prefix = request.resource
+    some = every = statement.resources(prefix, request.context)
+    if not exact:
+        starts = ((_NOT_LITERAL.split(text, maxsplit=1)[0], text) for text in statement.resource_patterns)
+        some = any(start.startswith(prefix) or (start != text and prefix.startswith(start)) for start, text in starts)
+        every = statement.open_resources(prefix, request.context)
+    return (not every, not some) if statement.other_resources else (some, every)

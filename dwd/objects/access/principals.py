@@ -1,0 +1,103 @@
+"""Who asks, and whom a statement of a policy names.
+
+Each user is an account of its own, whose id is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
+any account), `arn:aws:iam::NAME:root`, or just NAME. There are no roles and no users from elsewhere.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from dwd.objects.access.malformed import PolicyRule, malformed
+
+EVERYONE = "*"
+
+_USER = re.compile(r"(?:arn:aws[a-z-]*:iam::[^:*]*:user/(?:[^:*]*/)?)?([^:/*\s]+)")
+_ACCOUNT = re.compile(r"arn:aws[a-z-]*:iam::([^:/*]+):root")
+_SERVICE = re.compile(r"[a-z0-9.-]+")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Principal:
+    """Who asks: a user, a service of the cluster (`service`), or nobody known."""
+
+    user: str = ""
+    admin: bool = False
+    """May act on every bucket, as its owner does."""
+    service: str = ""
+    """As policies name it: logging.s3.amazonaws.com."""
+
+
+ANONYMOUS = Principal()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Named:
+    """Whom a statement names: everyone, or these; `others`: everyone but these."""
+
+    everyone: bool = False
+    users: frozenset[str] = frozenset()
+    accounts: frozenset[str] = frozenset()
+    """Those of the users that are named as accounts, which need not exist."""
+    services: frozenset[str] = frozenset()
+    others: bool = False
+
+    def include(self, principal: Principal) -> bool:
+        named = self.everyone or principal.user in self.users or principal.service in self.services
+        return named != self.others
+
+
+def user_arn(name: str) -> str:
+    return f"arn:aws:iam:::user/{name}"
+
+
+def read_principals(given: object, *, others: bool) -> Named:
+    """What a statement says of whom it is about; NotPrincipal with `others`. Raises InvalidArgument
+    access.malformed_policy.
+    """
+    if given == EVERYONE:
+        return Named(everyone=True, others=others)
+    if not isinstance(given, dict) or not given:
+        raise _invalid(given)
+    everyone = False
+    users: set[str] = set()
+    accounts: set[str] = set()
+    services: set[str] = set()
+    for kind, listed in given.items():
+        for name in listed if isinstance(listed, list) else [listed]:
+            if not isinstance(name, str):
+                raise _invalid(name)
+            if kind == "Service" and _SERVICE.fullmatch(name):
+                services.add(name)
+            elif kind not in {"AWS", "CanonicalUser"}:
+                raise _invalid(name)
+            elif name == EVERYONE:
+                everyone = True
+            elif account := _ACCOUNT.fullmatch(name):
+                accounts.add(account[1])
+            else:
+                users.add(_user(name))
+    return Named(
+        everyone=everyone,
+        users=frozenset(users | accounts),
+        accounts=frozenset(accounts - users),
+        services=frozenset(services),
+        others=others,
+    )
+
+
+def _user(name: str) -> str:
+    found = _USER.fullmatch(name)
+    if found is None:
+        raise _invalid(name)
+    return found[1]
+
+
+def _invalid(given: object) -> Exception:
+    return malformed(
+        PolicyRule.PRINCIPAL,
+        "Invalid principal in policy",
+        hint='write "*", a user as arn:aws:iam:::user/NAME, or a service; there are no roles',
+        principal=str(given)[:128],
+    )

@@ -1,0 +1,121 @@
+"""The stored form of access settings: ACLs as JSON, and a bucket's documents by kind.
+
+an ACL     [["*AllUsers", "R"], ["ann", "F"]]     grantee and permission; no user name begins with a star
+an object  ["bob", [["bob", "F"]]]                its owner and ACL; empty if it is private to the bucket's owner
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from dwd.base.errors import Corrupt
+from dwd.base.work import Work
+from dwd.objects.access.acl import Acl, Canned, Grant, Group, Permission, canned_acl
+from dwd.objects.access.decide import BucketRules, ObjectRules
+from dwd.objects.access.document import read_policy
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access.public import ALL_BLOCKED, BLOCK_NAMES, NOTHING_BLOCKED, PublicAccessBlock, is_public_policy
+
+POLICY, ACL, OWNERSHIP, BLOCK = "policy", "acl", "ownership", "public-access-block"
+"""Kinds of documents of a bucket. POLICY is kept as it was written."""
+KINDS = frozenset({POLICY, ACL, OWNERSHIP, BLOCK})
+REMOVED = b"removed"
+"""Marks OWNERSHIP or BLOCK as explicitly deleted, since an absent document means the safe default."""
+
+_PERMISSIONS = {
+    "R": Permission.READ,
+    "W": Permission.WRITE,
+    "RA": Permission.READ_ACP,
+    "WA": Permission.WRITE_ACP,
+    "F": Permission.FULL_CONTROL,
+}
+_GROUPS = {f"*{group.value.rpartition('/')[2]}": group for group in Group}
+_PERMISSION_NAMES = {permission: name for name, permission in _PERMISSIONS.items()}
+_GROUP_NAMES = {group: name for name, group in _GROUPS.items()}
+
+
+def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Work[BucketRules]:
+    """Combines a bucket's documents into its access rules. Raises Corrupt."""
+    policy = None
+    if POLICY in documents:
+        policy = yield from read_policy(documents[POLICY], bucket)
+    return BucketRules(
+        owner=owner,
+        ownership=stored_ownership(documents) or Ownership.WRITER,
+        policy=policy,
+        policy_is_public=policy is not None and is_public_policy(policy),
+        acl=_acl_of(_read(documents[ACL])) if ACL in documents else canned_acl(Canned.PRIVATE, owner, owner),
+        block=stored_block(documents) or NOTHING_BLOCKED,
+    )
+
+
+def stored_ownership(documents: Mapping[str, bytes]) -> Ownership | None:
+    """Returns None if the setting was removed. The writer of an object then owns it."""
+    text = documents.get(OWNERSHIP, Ownership.ENFORCED.value.encode())
+    return None if text == REMOVED else Ownership(text.decode())
+
+
+def stored_block(documents: Mapping[str, bytes]) -> PublicAccessBlock | None:
+    """Returns None if the setting was removed. Nothing is blocked then."""
+    text = documents.get(BLOCK)
+    if text is None:
+        return ALL_BLOCKED
+    return (
+        None
+        if text == REMOVED
+        else PublicAccessBlock(**{name: name in text.decode().split() for name in BLOCK_NAMES.values()})
+    )
+
+
+def encode_block(block: PublicAccessBlock) -> bytes:
+    return " ".join(["blocks", *(name for name in BLOCK_NAMES.values() if getattr(block, name))]).encode()
+
+
+def encode_acl(acl: Acl) -> bytes:
+    return _json(_acl_rows(acl)).encode()
+
+
+def encode_object(rules: ObjectRules) -> str:
+    return _json([rules.owner, _acl_rows(rules.acl)])
+
+
+def decode_object(text: str, bucket_owner: str) -> ObjectRules:
+    """Raises Corrupt."""
+    if not text:
+        return ObjectRules(owner=bucket_owner, acl=canned_acl(Canned.PRIVATE, bucket_owner, bucket_owner))
+    owner, rows = _read(text)
+    return ObjectRules(owner=owner, acl=_acl_of(rows))
+
+
+def _acl_rows(acl: Acl) -> list[list[str]]:
+    return [
+        [
+            _GROUP_NAMES[grant.grantee] if isinstance(grant.grantee, Group) else grant.grantee,
+            _PERMISSION_NAMES[grant.permission],
+        ]
+        for grant in acl
+    ]
+
+
+def _acl_of(rows: Any) -> Acl:
+    try:
+        return tuple(Grant(_GROUPS.get(grantee, grantee), _PERMISSIONS[name]) for grantee, name in rows)
+    except (KeyError, TypeError, ValueError) as error:
+        raise _damaged() from error
+
+
+def _json(value: object) -> str:
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)
+
+
+def _read(text: str | bytes) -> Any:
+    try:
+        return json.loads(text)
+    except ValueError as error:
+        raise _damaged() from error
+
+
+def _damaged() -> Corrupt:
+    return Corrupt("access.acl_damaged", "a stored access control list cannot be read")

@@ -1,0 +1,54 @@
+"""Parses the arguments of a bulk deletion job."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.objects.core.names import BUCKET_NAME, KEY
+
+EMPTY, DELETE = "bucket.empty", "object.delete"
+PACE_DEFAULT = 1
+PACE_MAX = 100
+_ARGUMENTS = {EMPTY: frozenset({"bucket", "pace"}), DELETE: frozenset({"bucket", "pace", "prefix", "versions"})}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeleteSpec:
+    bucket: str
+    prefix: str
+    all_versions: bool
+    """Earlier versions, delete markers and open uploads go too. Otherwise objects go as a client would delete them."""
+    pace: int
+    """Seconds of rest for each second of work."""
+
+    @property
+    def place(self) -> str:
+        return f"bucket {self.bucket}" + (f" under {self.prefix!r}" if self.prefix else "")
+
+
+def read_spec(kind: str, arguments: Mapping[str, str]) -> DeleteSpec:
+    """Raises InvalidArgument."""
+    if unknown := set(arguments) - _ARGUMENTS[kind]:
+        raise _refusal(kind, f"{kind} takes no {', '.join(sorted(unknown))[:80]}")
+    bucket, prefix = arguments.get("bucket", ""), arguments.get("prefix", "")
+    BUCKET_NAME.check(bucket)
+    if kind == DELETE:
+        if not prefix:  # more often an unset variable of a script than a wish
+            raise InvalidArgument(
+                "emptying.no_prefix", "the prefix is empty", hint=f"see `dwctl bucket empty {bucket}`"
+            )
+        KEY.check(prefix)
+    versions = arguments.get("versions", "all" if kind == EMPTY else "current")
+    if versions not in {"all", "current"}:
+        raise _refusal(kind, f"versions is all or current, not {versions[:40]!r}")
+    pace = parse_number(arguments.get("pace", str(PACE_DEFAULT)))
+    if pace is None or not 0 <= pace <= PACE_MAX:
+        raise _refusal(kind, f"the pace is a whole number from 0 to {PACE_MAX}")
+    return DeleteSpec(bucket=bucket, prefix=prefix, all_versions=versions == "all", pace=pace)
+
+
+def _refusal(kind: str, message: str) -> InvalidArgument:
+    return InvalidArgument("emptying.arguments", message, hint=f"it takes {', '.join(sorted(_ARGUMENTS[kind]))}")

@@ -1,0 +1,115 @@
+"""Lists what a bulk deletion has to delete, page by page across all shards."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.versions import Versioning
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.core.shard.queries import ListObjects, ListVersions
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
+from dwd.objects.bulk_delete.core.spec import DeleteSpec
+from dwd.objects.class_retention import retention_classes, with_class_lock
+from dwd.objects.context import converted
+
+CALL_SECONDS = 20.0
+PAGE = 1_000
+GLANCE_PAGES = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Page:
+    """Versions by key, newest first. If there are `more`, they lie behind `key` and `version`.
+
+    Their locks include what their data classes ask.
+    """
+
+    rows: tuple[ObjectRow, ...]
+    more: bool
+    key: str
+    version: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SizeEstimate:
+    """The totals of the first pages. They are complete if `whole` is set."""
+
+    count: int
+    size: int
+    locked: int
+    whole: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listing:
+    meta: MetaClient
+    clock: Clock
+    spec: DeleteSpec
+
+    async def bucket(self) -> BucketRow:
+        """Returns the bucket as control has it now. Raises NotFound."""
+        row = (await self.meta.read(GetBucket(name=self.spec.bucket), deadline=self.soon())).bucket
+        if row is None or row.state is not BucketState.ACTIVE:
+            raise NotFound(
+                "objects.no_such_bucket", f"there is no bucket {self.spec.bucket}", hint="see `dwctl bucket list`"
+            )
+        return row
+
+    async def same_bucket(self, created: int) -> BucketRow:
+        """Does as `bucket`. Raises Conflict emptying.another_bucket unless that is the one which was `created` then."""
+        row = await self.bucket()
+        await self.meta.refresh_view(deadline=self.soon())  # so that its classes and holds are no older than the row
+        if row.created != created:
+            raise Conflict(
+                "emptying.another_bucket",
+                f"bucket {row.name} was deleted and made anew since the job was started",
+                hint="start the job again if the new bucket is meant",
+            )
+        return row
+
+    def marking(self, bucket: BucketRow) -> Versioning:
+        """Returns how objects get delete markers, or OFF if they go for good."""
+        return Versioning.OFF if self.spec.all_versions else bucket.versioning
+
+    async def page(self, bucket: BucketRow, key: str, version: int) -> Page:
+        name, prefix = self.spec.bucket, self.spec.prefix
+        if self.marking(bucket) is not Versioning.OFF:
+            current = ListObjects(bucket=name, prefix=prefix, after=key, limit=PAGE)
+            objects = await self.meta.list_objects(current, deadline=self.soon())
+            return Page(rows=objects.objects, more=objects.truncated, key=objects.next_after)
+        query = ListVersions(bucket=name, prefix=prefix, after_key=key, after_version=version, limit=PAGE)
+        found = await self.meta.list_versions(query, deadline=self.soon())
+        keeping = retention_classes(self.meta.view, bucket)
+        rows = (
+            await converted(with_class_lock(keeping, row) for row in found.versions)
+            if keeping.keeps
+            else found.versions
+        )
+        return Page(rows=rows, more=found.truncated, key=found.next_key, version=found.next_version)
+
+    async def uploads(self, key: str, upload: str) -> UploadsAnswer:
+        query = ListUploads(
+            bucket=self.spec.bucket, prefix=self.spec.prefix, after_key=key, after_upload=upload, limit=PAGE
+        )
+        return await self.meta.list_uploads(query, deadline=self.soon())
+
+    async def glance(self, bucket: BucketRow) -> SizeEstimate:
+        """Counts up to GLANCE_PAGES pages."""
+        page, now_ms = Page(rows=(), more=True, key=""), self.clock.unix_ms()
+        count = size = locked = 0
+        for _ in range(GLANCE_PAGES):
+            page = await self.page(bucket, page.key, page.version)
+            count += len(page.rows)
+            size += sum(row.size for row in page.rows)
+            locked += sum(row.lock.protects(now_ms) for row in page.rows)
+            if not page.more:
+                break
+        return SizeEstimate(count=count, size=size, locked=locked, whole=not page.more)
+
+    def soon(self) -> float:
+        return self.clock.monotonic() + CALL_SECONDS

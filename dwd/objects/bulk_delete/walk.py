@@ -1,0 +1,179 @@
+"""Walks over a bucket's keys and deletes what it finds, until a whole pass finds nothing that can go.
+
+Invariants:
+* Nothing goes that was written after the job began. The shard checks that itself, so a late command is harmless.
+* A key's versions go oldest first, so that readers never see an earlier version come back meanwhile.
+* The owner of a key is looked up for each command. A shard that has lost the key refuses, and the page comes again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import groupby
+
+from dwd.base.errors import Conflict, NotFound, Unavailable
+from dwd.base.ids import JobId, Stamp, job_name
+from dwd.base.json_form import from_json, to_json
+from dwd.base.versions import CURRENT, Versioning
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
+from dwd.meta.core.shard.batches import batches
+from dwd.meta.core.shard.commands import AbortUpload, HoldFence
+from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.view import ControlView
+from dwd.objects.bulk_delete.core.progress import Phase, Progress
+from dwd.objects.bulk_delete.listing import Listing
+from dwd.objects.class_retention import retention_classes
+from dwd.objects.context import upgrade_under_way
+from dwd.objects.read_through import open_seeding
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.pacing import Pacer
+
+ABORTS_AT_ONCE = 16
+LOOK_SECONDS = 1.0
+
+
+async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
+    """Takes the time from the shards: they stamp the versions, and their clocks may differ from this one."""
+    stamps = [(await job.shard(group, HoldFence())).stamp for group in listing.meta.holders(listing.spec.bucket)]
+    if not stamps:
+        raise Unavailable("meta.no_shards", "this node does not know yet which shards there are")
+    return max(stamps)
+
+
+async def wait_for_older_objects(job: RunningJob, listing: Listing) -> None:
+    """Waits while objects are still arriving with their old times. They would appear after the job was done."""
+    while blocker := _still_arriving(listing.meta.view, listing.spec.bucket, job.id):
+        await job.report(blocker=blocker)
+        await job.wait(LOOK_SECONDS)
+
+
+def _still_arriving(view: ControlView, bucket: str, job: JobId) -> str:
+    for other in view.live_jobs():
+        if other.kind == "backup.restore" and other.job < job:
+            said = {one.name: one.value for one in other.arguments}
+            if (said.get("to_bucket") or said.get("bucket", "")) in {"", bucket}:
+                return f"the restore {job_name(other.job)} may still put objects into {bucket}"
+    if (federation := view.federation()) and open_seeding(view, federation.own, view.replication(bucket), bucket):
+        return f"other regions are still sending the older objects of {bucket}"
+    return ""
+
+
+class Walk:
+    """One runner's walk, from the job's cursor on. `created` tells the bucket from a later one of the same name.
+
+    It passes over the versions and uploads that are not `chosen`.
+    """
+
+    def __init__(
+        self,
+        job: RunningJob,
+        listing: Listing,
+        *,
+        created: int,
+        chosen: Callable[[ObjectRow | UploadRow], bool] = lambda _: True,
+    ) -> None:
+        self._job, self._listing, self._created, self._chosen = job, listing, created, chosen
+        self._meta, self._clock, self._spec = listing.meta, listing.clock, listing.spec
+        self._pacer = Pacer(self._spec.pace)
+
+    async def run(self, wait_for_writes: Callable[[Stamp], Awaitable[None]] | None = None) -> Progress:
+        """Returns what the last pass found. Raises NotFound or Conflict once the bucket is gone.
+
+        `wait_for_writes` is awaited before anything is deleted, with the time at which the job began.
+        """
+        at = from_json(Progress, self._job.cursor) if self._job.cursor else await self._begin()
+        await wait_for_older_objects(self._job, self._listing)
+        if wait_for_writes is not None:
+            await wait_for_writes(at.until)
+        while True:
+            began, bucket = self._clock.monotonic(), await self._listing.same_bucket(self._created)
+            if at.phase is Phase.COUNT:
+                at = await self._count(bucket, at)
+            elif at.phase is Phase.UPLOADS:
+                at = await self._abort_uploads(at)
+            else:
+                at, more = await self._delete_page(bucket, at)
+                if not (more or at.again):
+                    return at
+                at = at if more else at.next_pass()
+            await self._job.report(done=at.deleted, cursor=to_json(at))
+            await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
+
+    async def _begin(self) -> Progress:
+        until = await time_of_shards(self._job, self._listing)
+        at = Progress(until=until, phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
+        await self._job.report(cursor=to_json(at), flush=True)
+        return at
+
+    async def _count(self, bucket: BucketRow, at: Progress) -> Progress:
+        page = await self._listing.page(bucket, at.key, at.version)
+        at = replace(at, key=page.key, version=page.version, counted=at.counted + len(page.rows))
+        await self._job.report(total=at.counted)
+        return at if page.more else at.begin(Phase.UPLOADS)
+
+    async def _abort_uploads(self, at: Progress) -> Progress:
+        if not self._spec.all_versions:
+            return at.begin(Phase.VERSIONS)
+
+        async def abort(row: UploadRow) -> None:
+            command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)
+            with suppress(NotFound):
+                await self._job.shard(self._meta.view.group_of(row.bucket, row.key), command)
+
+        page = await self._listing.uploads(at.key, at.upload)
+        due = (row for row in page.uploads if row.initiated <= at.until and self._chosen(row))
+        await for_each_concurrent(due, abort, at_once=ABORTS_AT_ONCE)
+        if not page.truncated:
+            return at.begin(Phase.VERSIONS)
+        return replace(at, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
+
+    async def _delete_page(self, bucket: BucketRow, at: Progress) -> tuple[Progress, bool]:
+        """Returns the progress behind the next page, and whether the pass has more pages."""
+        page = await self._listing.page(bucket, at.key, at.version)
+        due = [row for row in reversed(page.rows) if row.modified <= at.until and self._chosen(row)]
+        if page.more and not at.passes:
+            # The last key may have older versions on the next page. Its latest one waits for the next pass.
+            kept = [row for row in due if not (row.latest and row.key == page.key)]
+            at, due = replace(at, again=at.again or len(kept) < len(due)), kept
+        gone = await self._delete(bucket, at, due)
+        now_ms = self._clock.unix_ms()
+        at = replace(
+            at.with_locks([row for row in reversed(due) if row.lock.protects(now_ms)]),
+            key=page.key,
+            version=page.version,
+            deleted=at.deleted + gone,
+            # What the first pass could not delete may have been deleted by a client: the next one tells.
+            again=at.again or gone > 0 or bool(due and not at.passes),
+            refused=at.refused + len(due) - gone,
+        )
+        return at, page.more
+
+    async def _delete(self, bucket: BucketRow, at: Progress, due: Sequence[ObjectRow]) -> int:
+        """Returns how many versions went."""
+        marking, gone = self._listing.marking(bucket), 0
+        if (
+            marking is Versioning.OFF and retention_classes(self._meta.view, bucket).keeps
+        ):  # shards know nothing of classes
+            due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
+        for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
+            for some in batches(rows, lambda row: row.size):
+                named = tuple(
+                    NamedVersion(key=row.key, version=row.version if marking is Versioning.OFF else CURRENT)
+                    for row in some
+                )
+                command = DeleteVersions(
+                    bucket=bucket.name, bucket_epoch=bucket.epoch, until=at.until, marking=marking, versions=named
+                )
+                try:
+                    gone += (await self._job.shard(group, command)).count
+                except Conflict as error:
+                    if error.code == "meta.version_needed":
+                        raise upgrade_under_way() from error
+                    if error.code == "meta.bucket_stale":
+                        raise Unavailable(error.code, error.message) from error
+                    raise
+        return gone

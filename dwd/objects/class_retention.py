@@ -1,0 +1,91 @@
+"""Keeps the versions that their data class retains, or that are on legal hold.
+
+A bucket whose classes keep anything has object lock, so overwrites and plain deletions destroy nothing. Whoever deletes
+a version for good asks here first: clients, lifecycle rules and the jobs that empty.
+
+Invariant: the classification is a fenced document. Once a hold is acknowledged, shards refuse every command that was
+made without knowing it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.base.formats.classification import UNCLASSIFIED, Classification, lowers
+from dwd.base.ids import stamp_ms
+from dwd.base.units import format_time
+from dwd.base.versions import Lock, LockMode
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.view import ControlView
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.values import Caller, ObjectHeaders
+
+
+def changing(bucket: str) -> Unavailable:
+    return Unavailable(
+        "objects.bucket_changing", f"the rules of bucket {bucket} were changed meanwhile", hint="try again"
+    )
+
+
+def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
+    """Returns one that is at least as new as the row. Raises Unavailable while this node's copy of control is older."""
+    known = view.bucket(bucket.name)
+    if known is None or known.epoch < bucket.epoch:
+        raise changing(bucket.name)
+    return view.classification(bucket.name)
+
+
+def retention_classes(view: ControlView, bucket: BucketRow) -> Classification:
+    """Works like `classification_of`, but costs nothing for a bucket that cannot retain anything."""
+    return classification_of(view, bucket) if bucket.object_lock else UNCLASSIFIED
+
+
+def retained(lock: Lock, until_unix_ms: int) -> Lock:
+    """Returns the lock, made a compliance lock until then if it would end earlier."""
+    if until_unix_ms <= lock.until_unix_ms:
+        return lock
+    return Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until_unix_ms, hold=lock.hold)
+
+
+def with_class_lock(classification: Classification, version: ObjectRow) -> ObjectRow:
+    """Returns the version with its lock extended as its data classes require. Shards know only its own lock."""
+    if version.marker or not classification.keeps:
+        return version
+    classes = classification.of(version.key, decode_headers(version.headers).tags)
+    lock = retained(version.lock, classification.kept_until(classes, stamp_ms(version.modified)))
+    return replace(version, lock=replace(lock, hold=lock.hold or classification.hold_on(classes) is not None))
+
+
+def require_deletable(classification: Classification, version: ObjectRow, now_unix_ms: int) -> None:
+    """Raises PermissionDenied classification.held, classification.retained."""
+    if version.marker:
+        return
+    classes = classification.of(version.key, decode_headers(version.headers).tags)
+    if hold := classification.hold_on(classes):
+        raise PermissionDenied(
+            "classification.held",
+            f"data of the class {hold.data_class} is on legal hold",
+            hint="an admin releases holds with `dwctl compliance hold release`",
+        )
+    if (until := classification.kept_until(classes, stamp_ms(version.modified))) > now_unix_ms:
+        raise PermissionDenied(
+            "classification.retained",
+            f"the class of this version retains it until {format_time(until)}",
+            hint="it can be deleted after that",
+        )
+
+
+def require_class_kept(
+    classification: Classification, caller: Caller, version: ObjectRow, changed: ObjectHeaders, now_unix_ms: int
+) -> None:
+    """Checks new tags. Raises PermissionDenied classification.lowering, and as `require_deletable` does."""
+    before = classification.of(version.key, decode_headers(version.headers).tags)
+    after = classification.of(version.key, changed.tags)
+    lost = tuple(one for one in classification.labels if one.data_class in before - after)
+    require_deletable(replace(classification, labels=lost), version, now_unix_ms)
+    if lowers(before, after) and not caller.admin:
+        raise PermissionDenied(
+            "classification.lowering", "these tags would lower the object's data class", hint="ask an administrator"
+        )

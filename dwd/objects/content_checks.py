@@ -1,0 +1,144 @@
+"""Enforces a bucket's content rules on every write path.
+
+Invariant: once a change of rules is acknowledged, nothing is stored that was validated by the earlier ones. Shards
+reject a request with a stale view of the bucket, and the request gives up if it then finds other rules.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+
+from dwd.base.validation.sniffing import HEAD_BYTES
+from dwd.meta.core.control.documents import RULES
+from dwd.meta.core.control.queries import GetBucketDocuments
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.rows import UploadRow
+from dwd.objects.class_retention import changing
+from dwd.objects.context import Context
+from dwd.objects.core.content_rules import decode_rules
+from dwd.objects.core.content_validator import ContentValidator, build_validator
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.upload_port import Body
+from dwd.objects.values import Checksum, ObjectHeaders
+from dwd.objects.write_screen import is_screened, read_part, screened
+from dwd.runtime.files import Buffer
+from dwd.runtime.turns import in_turns
+
+
+async def validator_for(context: Context, row: BucketRow, *, deadline: float) -> ContentValidator | None:
+    """Returns None for a bucket without rules. Raises Unavailable while they are being changed."""
+    if not row.rules:
+        return None
+    judge = context.validators.known(row.name, row.rules)
+    if judge is not None:
+        return judge
+    found = context.meta.view.document(row.name, RULES)
+    if found is None or found.changed != row.rules:
+        answer = await context.meta.read(GetBucketDocuments(bucket=row.name), deadline=deadline)
+        found = next((one for one in answer.documents if one.kind == RULES), None)
+    if found is None or found.changed != row.rules:
+        raise changing(row.name)
+    judge = await in_turns(build_validator(decode_rules(found.document)))
+    context.validators.keep(row.name, row.rules, judge)
+    return judge
+
+
+def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
+    """Returns the current bucket. Raises Unavailable if its rules have changed since it was `seen`."""
+    if seen.rules != now.rules:
+        raise changing(now.name)
+    return now
+
+
+async def validated(
+    context: Context, row: BucketRow, key: str, headers: ObjectHeaders, body: Body, *, deadline: float
+) -> Body:
+    """Wraps `body` so that it is validated while it is read. Raises if the key or headers break a rule."""
+    body = screened(context, row.name, key, headers, body)
+    judge = await validator_for(context, row, deadline=deadline)
+    if judge is None:
+        return body
+    judge.admit(key, headers)
+    return _ValidatedBody(context, judge, headers, body)
+
+
+async def validate_copy(
+    context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
+) -> bool:
+    """Checks a copy's metadata, and returns whether its bytes must pass through `validated` too."""
+    looked_at = is_screened(context, row.name, key, headers)
+    judge = await validator_for(context, row, deadline=deadline)
+    if judge is None:
+        return looked_at
+    judge.admit(key, headers)
+    judge.admit_size(size)
+    return looked_at or judge.looks_inside
+
+
+class _ValidatedBody:
+    """A body that is validated as it streams. It buffers only what the checks need."""
+
+    def __init__(self, context: Context, judge: ContentValidator, headers: ObjectHeaders, body: Body) -> None:
+        self._context, self._judge, self._headers, self._body = context, judge, headers, body
+
+    @property
+    def length(self) -> int | None:
+        return self._body.length
+
+    def checksum(self) -> Checksum | None:
+        return self._body.checksum()
+
+    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        """Raises InvalidArgument objects.rule_size, objects.rule_broken, and what the body does."""
+        judge, head, document, size = self._judge, b"", [], 0
+        judge.admit_size(self.length or 0)
+        async with aclosing(self._body.chunks()) as chunks:
+            async for chunk in chunks:
+                size += len(chunk)
+                judge.admit_size(size)
+                if len(head) < HEAD_BYTES:
+                    head += bytes(chunk[: HEAD_BYTES - len(head)])
+                    if len(head) == HEAD_BYTES:
+                        judge.admit_head(self._headers, head)
+                if judge.schema is not None:
+                    document.append(chunk)
+                yield chunk
+                del chunk
+        if len(head) < HEAD_BYTES:
+            judge.admit_head(self._headers, head)
+        await validate_document(self._context, judge, self._headers, document)
+
+
+async def validate_document(
+    context: Context, judge: ContentValidator, headers: ObjectHeaders, pieces: list[Buffer]
+) -> None:
+    """Validates the whole object, given in `pieces`. Raises InvalidArgument objects.rule_broken."""
+    if judge.schema is not None:
+        async with context.validators.documents:
+            await in_turns(judge.admit_document(headers, b"".join(pieces)))
+
+
+async def validate_upload(
+    context: Context,
+    judge: ContentValidator,
+    row: BucketRow,
+    begun: UploadRow,
+    size: int,
+    first: int,
+    *,
+    deadline: float,
+) -> None:
+    """Validates the object that an upload becomes. It has `size` bytes and begins with the part `first`.
+
+    Raises InvalidArgument objects.rule_size, objects.rule_broken; NotFound objects.no_such_upload.
+    """
+    headers = decode_headers(begun.headers)
+    judge.admit(begun.key, headers)
+    judge.admit_size(size)
+    if not judge.looks_inside:
+        return
+    wanted = HEAD_BYTES if judge.schema is None else size
+    head = await read_part(context, row, begun, first, 0, wanted, deadline=deadline)
+    judge.admit_head(headers, head[:HEAD_BYTES])
+    await validate_document(context, judge, headers, [head])

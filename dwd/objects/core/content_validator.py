@@ -1,0 +1,138 @@
+"""Validates a new object against the content rules of its bucket.
+
+The key and headers are checked before any byte is read, and the size as soon as it is known. The content type is
+detected from the first bytes, and a document is checked once it is complete.
+"""
+
+from __future__ import annotations
+
+import zlib
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import MIB, format_bytes
+from dwd.base.validation.fields import Refusal, refused
+from dwd.base.validation.json_read import read_json
+from dwd.base.validation.json_schema.schema import Schema, read_schema
+from dwd.base.validation.media_types import essence, is_allowed
+from dwd.base.validation.paths import PLAIN_PATH
+from dwd.base.validation.patterns import Pattern
+from dwd.base.validation.sniffing import HEAD_BYTES, PACKED, goes_with, sniffed
+from dwd.base.work import Work
+from dwd.objects.core.content_rules import KEY, MAX_SIZE, PLAIN_KEYS, SCHEMA, TYPES, ContentRules
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.values import ObjectHeaders
+from dwd.runtime.files import Buffer
+
+DOCUMENT_BYTES_MAX = 1 * MIB
+"""The largest document that is checked against a schema. It is read whole, and may arrive compressed."""
+ENCODINGS = ("", "identity", "gzip")
+"""The content encodings that can be inspected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ContentValidator:
+    """The compiled content rules of one bucket."""
+
+    rules: ContentRules
+    key: Pattern | None = None
+    schema: Schema | None = None
+
+    @property
+    def looks_inside(self) -> bool:
+        """Returns whether the rules check the content, and not only its size."""
+        return bool(self.rules.types) or self.schema is not None
+
+    @property
+    def bytes_max(self) -> int:
+        """Returns the largest allowed object size, or 0 for no limit."""
+        if self.schema is None:
+            return self.rules.bytes_max
+        return min(self.rules.bytes_max or DOCUMENT_BYTES_MAX, DOCUMENT_BYTES_MAX)
+
+    def admit(self, key: str, headers: ObjectHeaders) -> None:
+        """Checks the key and headers. Raises InvalidArgument objects.rule_broken, as all these checks do."""
+        if self.key is not None and not self.key.matches(key):
+            raise _broken("object.key", KEY, f"keys that match {self.rules.key}")
+        if self.rules.plain_keys and not PLAIN_PATH.holds(key):
+            raise _broken("object.key", PLAIN_KEYS, PLAIN_PATH.allowed)
+        if not self.looks_inside:
+            return
+        if _encoding(headers) not in ENCODINGS:
+            raise _broken("object.content-encoding", TYPES if self.rules.types else SCHEMA, "no encoding but gzip")
+        if self.rules.types and not is_allowed(essence(headers.content_type), self.rules.types):
+            raise self._wrong_type("object.content-type")
+
+    def admit_upload(self, key: str, headers: ObjectHeaders, encryption: Encryption | None) -> None:
+        """Checks a new multipart upload. Its parts are inspected on completion, without the customer's key."""
+        self.admit(key, headers)
+        if self.looks_inside and encryption is not None and encryption.mode is EncryptionMode.CUSTOMER_KEY:
+            allowed = "objects under a customer's key only in one piece: what is in parts could not be looked at"
+            raise _broken("object.encryption", TYPES if self.rules.types else SCHEMA, allowed)
+
+    def admit_size(self, size: int) -> None:
+        """Raises objects.rule_size."""
+        if self.bytes_max and size > self.bytes_max:
+            rule = MAX_SIZE if self.bytes_max == self.rules.bytes_max else SCHEMA
+            allowed = f"at most {format_bytes(self.bytes_max)}"
+            refusal = Refusal(code="objects.rule_size", message=_message(rule, allowed))
+            raise refused("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
+
+    def admit_head(self, headers: ObjectHeaders, head: bytes) -> None:
+        """Checks the first HEAD_BYTES of the object, or all of a shorter one."""
+        if not self.rules.types:
+            return
+        found = sniffed(_plain(headers, head, HEAD_BYTES, TYPES))
+        # Clients name `a.csv.gz` after what is packed: that passes where packed files are allowed as such.
+        packed = found in PACKED and is_allowed(found, self.rules.types)
+        if not packed and not goes_with(essence(headers.content_type), found):
+            raise self._wrong_type("object.content")
+
+    def admit_document(self, headers: ObjectHeaders, data: Buffer) -> Work[None]:
+        """Checks the whole object."""
+        if self.schema is None:
+            return
+        plain = _plain(headers, bytes(data), DOCUMENT_BYTES_MAX + 1, SCHEMA)
+        try:
+            document = yield from read_json(plain, bytes_max=DOCUMENT_BYTES_MAX)
+            yield from self.schema.check(document)
+        except InvalidArgument as error:
+            raise _broken("object.content", SCHEMA, str(error.fields["allowed"]), why=error.message) from error
+
+    def _wrong_type(self, field: str) -> InvalidArgument:
+        return _broken(field, TYPES, " or ".join(self.rules.types))
+
+
+def build_validator(rules: ContentRules) -> Work[ContentValidator]:
+    """Raises InvalidArgument for a pattern or a schema that cannot be used."""
+    schema = None
+    if rules.schema:
+        schema = yield from read_schema((yield from read_json(rules.schema.encode(), bytes_max=DOCUMENT_BYTES_MAX)))
+    return ContentValidator(rules=rules, key=Pattern(rules.key) if rules.key else None, schema=schema)
+
+
+def _encoding(headers: ObjectHeaders) -> str:
+    return headers.system.get("content-encoding", "").strip().lower()
+
+
+def _plain(headers: ObjectHeaders, data: bytes, at_most: int, rule: str) -> bytes:
+    """Returns the first `at_most` bytes of `data` after decompression. For SCHEMA, `data` is the whole object."""
+    if _encoding(headers) != "gzip" or not data:
+        return data
+    unpacking = zlib.decompressobj(zlib.MAX_WBITS | 16)
+    try:
+        plain = unpacking.decompress(data, at_most)
+    except zlib.error:
+        plain = b""
+    cut = rule == SCHEMA and len(plain) < at_most and (not unpacking.eof or unpacking.unused_data)
+    if not plain or cut:
+        raise _broken("object.content", rule, "bytes that are packed as their content-encoding says")
+    return plain
+
+
+def _broken(field: str, rule: str, allowed: str, **facts: str) -> InvalidArgument:
+    return refused(field, rule, allowed, Refusal(code="objects.rule_broken", message=_message(rule, allowed)), **facts)
+
+
+def _message(rule: str, allowed: str) -> str:
+    return f"The bucket's rule {rule} takes {allowed}."

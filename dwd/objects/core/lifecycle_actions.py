@@ -1,0 +1,187 @@
+"""Computes the lifecycle actions for one object version, and which one wins if several are due.
+
+    permanent deletion   before   a change of class   before   a delete marker
+
+The earliest expiration wins, and so does the transition to the cheapest class. No object moves back to a more expensive
+class.
+Source: AWS, "How Amazon S3 handles conflicts in lifecycle configurations", "Supported lifecycle transitions",
+"Lifecycle configuration elements" (when a day counts as over).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+
+from dwd.base.units import DAY_MS, KIB
+from dwd.objects.core.lifecycle_rules import Move, Rule, Rules, SmallObjects, When
+
+LATEST_MS = 253_402_214_400_000
+"""The last day of 9999, so that years sent to clients have four digits."""
+SMALL_OBJECT_BYTES = 128 * KIB
+STANDARD = "STANDARD"
+INTELLIGENT = "INTELLIGENT_TIERING"
+ARCHIVES = ("GLACIER", "DEEP_ARCHIVE")
+CHEAPER = ("STANDARD_IA", INTELLIGENT, "ONEZONE_IA", "GLACIER_IR", *ARCHIVES)
+"""The target classes of transitions. Objects move only to later ones; all other classes come first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Calendar:
+    """The length of a day. A real day ends at midnight UTC; a shortened one, for drills, is not rounded."""
+
+    day_ms: int = DAY_MS
+
+    def due_ms(self, since_ms: int, days: int) -> int:
+        """Returns the time at which that many days have passed."""
+        due = since_ms + days * self.day_ms
+        return -(-due // DAY_MS) * DAY_MS if self.day_ms == DAY_MS else due
+
+    def when_ms(self, when: When, since_ms: int) -> int:
+        return when.unix_ms if when.unix_ms is not None else self.due_ms(since_ms, when.days or 0)
+
+
+REAL_DAYS = Calendar()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VersionFacts:
+    """What rules need to know of a version. `noncurrent_ms` is when it was superseded, or None for the latest."""
+
+    key: str
+    size: int
+    written_ms: int
+    tags: Mapping[str, str]
+    storage_class: str = STANDARD
+    noncurrent_ms: int | None = None
+    newer: int = 0
+    """The number of newer noncurrent versions of the key."""
+    marker: bool = False
+    alone: bool = False
+    """The key has no other version."""
+
+
+class Kind(IntEnum):
+    """The kinds of action, in order of precedence."""
+
+    DELETE = 0
+    """Deletes the version permanently."""
+    MOVE = 1
+    """Moves it to another storage class."""
+    HIDE = 2
+    """Adds a delete marker."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Due:
+    """An action of a rule, and when it becomes due."""
+
+    kind: Kind
+    at_ms: int
+    rule: str
+    storage_class: str = ""
+
+
+def due_action(
+    rules: Rules, version: VersionFacts, now_ms: int, *, keeps_versions: bool, calendar: Calendar = REAL_DAYS
+) -> Due | None:
+    """Returns the action that is due for the version now, if any."""
+    due = [
+        one
+        for one in all_actions(rules, version, keeps_versions=keeps_versions, calendar=calendar)
+        if one.at_ms <= now_ms
+    ]
+    return first(due)
+
+
+def first(due: Iterable[Due]) -> Due | None:
+    """Returns the action that wins if all are due."""
+    return min(due, key=lambda one: (one.kind, -_thrift(one.storage_class), one.at_ms), default=None)
+
+
+def all_actions(
+    rules: Rules, version: VersionFacts, *, keeps_versions: bool, calendar: Calendar = REAL_DAYS
+) -> Iterator[Due]:
+    """Yields every action, due or not, that the rules have for the version in its present state."""
+    for rule in rules.rules:
+        if not rule.enabled:
+            continue
+        if version.marker:
+            yield from _of_marker(rule, version, calendar)
+        elif rule.filter.takes(version.key, version.size, version.tags):
+            small = _stays_for_size(rules.small_objects, rule, version)
+            if version.noncurrent_ms is None:
+                yield from _of_latest(rule, version, calendar, keeps_versions=keeps_versions)
+                moves, since, newer = rule.moves, version.written_ms, 0
+            else:
+                yield from _of_noncurrent(rule, version, version.noncurrent_ms, calendar)
+                moves, since, newer = rule.noncurrent_moves, version.noncurrent_ms, version.newer
+            for move in moves:
+                if newer >= move.kept and move.storage_class not in small and _leads_down(version, move):
+                    at_ms = calendar.when_ms(move.when, since)
+                    yield Due(kind=Kind.MOVE, at_ms=at_ms, rule=rule.id, storage_class=move.storage_class)
+
+
+def expiry(rules: Rules, version: VersionFacts) -> Due | None:
+    """Returns when and by which rule the latest version expires, as reported to clients."""
+    found = [one for one in all_actions(rules, version, keeps_versions=False) if one.kind is Kind.DELETE]
+    return min(found, key=lambda one: one.at_ms, default=None)
+
+
+def aborts(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
+    """Returns when an incomplete upload is aborted."""
+    found = [
+        Due(kind=Kind.DELETE, at_ms=calendar.due_ms(begun_ms, rule.abort_days), rule=rule.id)
+        for rule in rules.rules
+        if rule.enabled and rule.abort_days is not None and rule.filter.takes_key(key)
+    ]
+    return min(found, key=lambda one: one.at_ms, default=None)
+
+
+def _of_latest(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
+    if rule.expires is not None:
+        kind = Kind.HIDE if keeps_versions else Kind.DELETE
+        yield Due(kind=kind, at_ms=calendar.when_ms(rule.expires, version.written_ms), rule=rule.id)
+
+
+def _of_noncurrent(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
+    if rule.noncurrent_days is not None and version.newer >= rule.noncurrent_kept:
+        yield Due(kind=Kind.DELETE, at_ms=calendar.due_ms(since_ms, rule.noncurrent_days), rule=rule.id)
+
+
+def _of_marker(rule: Rule, marker: VersionFacts, calendar: Calendar) -> Iterator[Due]:
+    """A delete marker has neither tags nor a size, so rules that filter on them never match it."""
+    if not rule.filter.takes_key(marker.key) or rule.filter.looks_at_content:
+        return
+    if marker.noncurrent_ms is not None:
+        yield from _of_noncurrent(rule, marker, marker.noncurrent_ms, calendar)
+    elif marker.alone and rule.sweeps_markers:
+        yield Due(kind=Kind.DELETE, at_ms=marker.written_ms, rule=rule.id)
+    elif marker.alone and rule.expires is not None:
+        yield Due(kind=Kind.DELETE, at_ms=calendar.when_ms(rule.expires, marker.written_ms), rule=rule.id)
+
+
+def _stays_for_size(small: SmallObjects, rule: Rule, version: VersionFacts) -> tuple[str, ...]:
+    """Returns the classes for which the version is too small."""
+    sized = rule.filter.larger_than is not None or rule.filter.smaller_than is not None
+    if small is SmallObjects.MOVE or sized or version.size >= SMALL_OBJECT_BYTES:
+        return ()
+    if small is SmallObjects.STAY:
+        return CHEAPER
+    return tuple(name for name in CHEAPER if name not in ARCHIVES)
+
+
+def _leads_down(version: VersionFacts, move: Move) -> bool:
+    return _step(move.storage_class) > _step(version.storage_class)
+
+
+def _step(storage_class: str) -> int:
+    return CHEAPER.index(storage_class) if storage_class in CHEAPER else -1
+
+
+def _thrift(storage_class: str) -> int:
+    """Ranks a class. Intelligent tiering takes precedence over all but the archive classes."""
+    if storage_class == INTELLIGENT:
+        return _step(ARCHIVES[0]) * 2 - 1
+    return 2 * _step(storage_class)

@@ -1,0 +1,47 @@
+"""Idempotency keys: a retried request takes effect once, and gets its original response."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Awaitable
+
+from dwd.base.errors import DwError
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.idempotency import Once, receipt_of
+from dwd.meta.core.receipt import Receipt
+from dwd.objects.values import Caller
+
+Told = str | int | bytes | tuple[str, ...]
+"""The types that every release serialises identically."""
+
+
+def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *request: Told) -> Once | None:
+    """Returns the deduplication token for a command, or None if the client gave no key. A key is scoped to one user and
+    one object of the bucket that now has this name. A retry must match everything in `request`.
+    """
+    if not idempotency_key:
+        return None
+    return Once(
+        key=_digest(caller.user, idempotency_key, row.name, row.created, key),
+        request=_digest(*request),
+    )
+
+
+async def first_receipt(proposing: Awaitable[Receipt]) -> Receipt:
+    """Return the receipt of the command, or of an earlier one of the same request."""
+    try:
+        return await proposing
+    except DwError as error:
+        earlier = receipt_of(error)
+        if earlier is None:
+            raise
+        return earlier
+
+
+def _digest(*parts: Told) -> bytes:
+    whole = hashlib.sha256()
+    for part in parts:
+        told = repr(part).encode("utf-8", "surrogatepass")
+        whole.update(len(told).to_bytes(8))
+        whole.update(told)
+    return whole.digest()

@@ -1,0 +1,30 @@
+"""How long a day is: a setting shortens it, so that drills and tests need not wait."""
+
+from __future__ import annotations
+
+from dwd.base.settings.declaration import Setting, Stored, Values
+from dwd.base.settings.kinds import OrWord, Whole
+from dwd.base.units import DAY_SECONDS
+from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
+
+
+def _expires_sooner(values: Values) -> str:
+    seconds = values[DAY]
+    return f"Objects of all buckets expire as if a day lasted {seconds} s." if seconds else ""
+
+
+DAY: Setting[int | None] = Setting(
+    name="lifecycle.day_seconds",
+    kind=OrWord(Whole(least=1, most=DAY_SECONDS - 1, unit="seconds"), "real"),
+    default=None,
+    affects="A day of all lifecycle rules lasts so long, for drills. Objects expire that much sooner. "
+    "Clients are still told the dates of the calendar.",
+    danger=_expires_sooner,
+    portable=False,
+)
+
+
+def calendar_of(stored: Stored) -> Calendar:
+    """Returns the calendar that lifecycle rules go by."""
+    seconds = DAY.of(stored)
+    return REAL_DAYS if seconds is None else Calendar(day_ms=seconds * 1_000)

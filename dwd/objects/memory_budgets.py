@@ -1,0 +1,76 @@
+"""Limits the block bytes that this node's requests have in flight, and shares memory among downloads.
+
+Budgets count bytes, not requests: eight blocks of 4 MiB use as much as 1,800 of 17 KiB. Every budget serves requests in
+turn (`dwd.runtime.budget`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Busy
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.units import KIB, MIB
+from dwd.runtime.budget import ByteBudget, Lease
+
+WRITING_BYTES_MAX = 32 * MIB
+"""Blocks that one node writes at a time, of all requests: each costs about four times its size while its fragments are
+encoded and sent, and two or three large ones saturate the devices.
+"""
+READING_BYTES_MAX = 32 * MIB
+"""Bytes that one node fetches at a time, of all downloads: what a slow client has not taken is not counted."""
+OVERLOADED_BYTES = 8 * MIB
+"""The write and read budgets each shrink to this while the CPUs are overloaded."""
+HELD_BYTES_MAX = 96 * MIB
+"""Bytes in memory for downloads, on one node: being fetched, or waiting for their clients."""
+NARROW_BYTES = 128 * KIB
+"""A download may fetch this much even without budget, so slow clients cost little and block nobody."""
+SPARE_SHARE = 8
+"""A download may have an eighth of what is free, however many others there are."""
+WAIT_SECONDS_MAX = 0.1
+"""After waiting this long for budget, a download goes on with NARROW_BYTES."""
+
+
+class MemoryBudgets:
+    """The memory budgets of one node. `writing` and `reading` cover bytes in flight. `held` also covers those that
+    clients have yet to receive.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self.writing = ByteBudget(clock, WRITING_BYTES_MAX, name="blocks being written", limit_min=OVERLOADED_BYTES)
+        self.reading = ByteBudget(clock, READING_BYTES_MAX, name="blocks being read", limit_min=OVERLOADED_BYTES)
+        self.held = DownloadBudget(clock)
+
+
+class DownloadBudget:
+    """Equal shares for the downloads under way: the more there are, the less each fetches at a time."""
+
+    def __init__(self, clock: Clock, limit: int = HELD_BYTES_MAX) -> None:
+        self.budget = ByteBudget(clock, limit, name="blocks held for downloads")
+        self.downloads = 0
+
+    def __enter__(self) -> None:
+        """Counts one more download while the context lasts."""
+        self.downloads += 1
+
+    def __exit__(self, *_raised: object) -> None:
+        self.downloads -= 1
+
+    def span_bytes(self) -> int:
+        """Return how much a download should fetch next: a power of two, from NARROW_BYTES to a block, so that spans cut
+        at multiples of it lie inside fragments.
+        """
+        share = max(self.budget.limit // max(1, self.downloads), self.budget.free // SPARE_SHARE)
+        return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
+
+    def has_room(self) -> bool:
+        """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""
+        return self.budget.free >= self.span_bytes()
+
+    async def take(self, size: int, *, line: Hashable) -> Lease | None:
+        """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""
+        try:
+            return await self.budget.take(size, deadline=self.budget.soon(WAIT_SECONDS_MAX), line=line)
+        except Busy:
+            return None

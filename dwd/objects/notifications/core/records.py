@@ -1,0 +1,69 @@
+"""The message that a webhook gets. Source: AWS, "Event message structure", versions 2.1 and 2.3."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from typing import NamedTuple
+from urllib.parse import quote_plus
+
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.notifications import Event
+from dwd.blocks.placement.core.classes import STANDARD
+from dwd.meta.core.shard.outbox.rows import Details
+from dwd.objects.core.version_names import version_name
+from dwd.objects.s3protocol.dates import iso_date
+
+SERVICE = "s3.amazonaws.com"
+"""Stands for the principal and the address where no request caused the event. Parsers of AWS's events expect it."""
+
+_OF_VERSION_2_1 = ("ObjectCreated:", "ObjectRemoved:", Event.RESTORE_BEGUN, Event.RESTORED)
+_REMOVALS = ("ObjectRemoved:", "LifecycleExpiration:")
+
+
+class ObjectEvent(NamedTuple):
+    """One event of one object. `sequence` is the log index of the command that caused it."""
+
+    bucket: str
+    key: str
+    sequence: int
+    stamp: Stamp
+    details: Details
+
+
+def message(events: Iterable[ObjectEvent], region: str) -> bytes:
+    """Returns the body of a request, with a record for each event and each rule that wants it."""
+    records = [_record(one, rule_id, region) for one in events for rule_id in one.details.rule_ids]
+    return json.dumps({"Records": records}, separators=(",", ":"), check_circular=False).encode()
+
+
+def _record(one: ObjectEvent, rule_id: str, region: str) -> dict[str, object]:
+    details, sequencer = one.details, f"{one.sequence:016X}"
+    subject: dict[str, object] = {"key": quote_plus(one.key, safe="/"), "sequencer": sequencer}
+    if not details.event.startswith(_REMOVALS):
+        subject |= {"size": details.size, "eTag": details.etag}
+    if version := version_name(details.version):
+        subject["versionId"] = version
+    request_id = details.request_id or sequencer
+    bucket = {"name": one.bucket, "ownerIdentity": {"principalId": details.owner}, "arn": f"arn:aws:s3:::{one.bucket}"}
+    record: dict[str, object] = {
+        "eventVersion": "2.1" if details.event.startswith(_OF_VERSION_2_1) else "2.3",
+        "eventSource": "aws:s3",
+        "awsRegion": region,
+        "eventTime": iso_date(stamp_ms(one.stamp)),
+        "eventName": details.event,
+        "userIdentity": {"principalId": details.principal or SERVICE},
+        "requestParameters": {"sourceIPAddress": details.address or SERVICE},
+        "responseElements": {"x-amz-request-id": request_id, "x-amz-id-2": request_id},
+        "s3": {"s3SchemaVersion": "1.0", "configurationId": rule_id, "bucket": bucket, "object": subject},
+    }
+    storage_class = details.storage_class or STANDARD
+    if details.event == Event.TRANSITIONED:
+        record["lifecycleEventData"] = {"transitionEventData": {"destinationStorageClass": storage_class}}
+    elif details.event == Event.RESTORED:
+        restore = {
+            "lifecycleRestorationExpiryTime": iso_date(details.until_unix_ms),
+            "lifecycleRestoreStorageClass": storage_class,
+        }
+        record["glacierEventData"] = {"restoreEventData": restore}
+    return record

@@ -1,0 +1,80 @@
+"""Tells the leader of a shard how far its outbox may grow on the data disks of all its replicas.
+
+A node with too little free space for full outboxes reports that in a record of the control group.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.notifications import OUTBOX_VERSION
+from dwd.base.units import MIB
+from dwd.features.audit.recording.core.space import reserve_of
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.records import Records
+
+KIND = "notifying.room"
+RESERVES = 2
+"""Outboxes stop this many reserves before the disk is full, because audited requests are refused at one."""
+DISK_BYTES_PER_BYTE = 2
+"""Allows for pages of SQLite that are partly empty."""
+STEP_BYTES = 16 * MIB
+TOLERANCE = 0.25
+"""A smaller change in free space is not worth an entry in the control group's log."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OutboxSpace:
+    """The outboxes of a node's `shards` may together grow by `event_bytes`."""
+
+    event_bytes: int = 0
+    shards: tuple[int, ...] = ()
+
+
+class DiskBudget:
+    """`disk` blocks, and returns the free and the total bytes of this node's data disk."""
+
+    def __init__(self, *, node: NodeId, meta: MetaClient, disk: Callable[[], tuple[int, int]], clock: Clock) -> None:
+        self._name, self._meta, self._disk = hex_id(node), meta, disk
+        self._records = Records(KIND, OutboxSpace, meta=meta, clock=clock)
+
+    async def report(self, outbox_bytes: int) -> None:
+        """Updates this node's record. `outbox_bytes` is what each shard may need, or 0 while no bucket has rules."""
+        if self._meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
+            return
+        known, room = self._known(), await self._measure(outbox_bytes) if outbox_bytes else None
+        old = known.get(self._name)
+        if room is not None and (old is None or _differs(old, room)):
+            await self._records.put(self._name, room)
+        elif room is None and old is not None:
+            await self._records.remove(self._name)
+        for removed in known.keys() - {hex_id(row.node) for row in self._meta.view.topology().nodes}:
+            await self._records.remove(removed)
+
+    def by_shard(self) -> dict[int, int]:
+        """Returns the least free space among each shard's live replicas. Shards with enough are left out."""
+        known, least = self._known(), dict[int, int]()
+        for row in self._meta.view.topology().nodes:
+            if row.liveness is Liveness.UP and (room := known.get(hex_id(row.node))):
+                least |= {group: min(room.event_bytes, least.get(group, room.event_bytes)) for group in room.shards}
+        return least
+
+    async def _measure(self, outbox_bytes: int) -> OutboxSpace | None:
+        free, total = await asyncio.to_thread(self._disk)
+        spare = max(0, free - RESERVES * reserve_of(total)) // DISK_BYTES_PER_BYTE
+        shards = tuple(filter(self._meta.position, self._meta.shards()))
+        if not total or spare >= outbox_bytes * len(shards):
+            return None
+        return OutboxSpace(event_bytes=spare - spare % STEP_BYTES, shards=shards)
+
+    def _known(self) -> dict[str, OutboxSpace]:
+        return {kept.name: kept.value for kept in self._records.known(self._meta.view)}
+
+
+def _differs(old: OutboxSpace, new: OutboxSpace) -> bool:
+    return old.shards != new.shards or abs(old.event_bytes - new.event_bytes) > TOLERANCE * old.event_bytes

@@ -1,0 +1,167 @@
+"""Keeps the outboxes of the shards led here within their bound, and their rules equal to those of control.
+
+A request that changes rules gives them to the shards itself. This worker does it after an upgrade or a restore, and
+after a request that failed halfway.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from hashlib import sha256
+from math import ceil
+from typing import NamedTuple
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, LogIndex
+from dwd.base.notifications import KIND
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import Size
+from dwd.base.units import GIB, KIB, MIB
+from dwd.base.work import collect
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
+from dwd.meta.core.tx import INTEGER_MAX
+from dwd.objects.notifications.disk_budget import DiskBudget
+from dwd.objects.notifications.outboxes import CALL_SECONDS, DROPPED, Outboxes, subscriptions
+from dwd.runtime.observability.metrics import Audience, gauge
+from dwd.runtime.turns import in_turns
+from dwd.runtime.worker import Progress
+
+OUTBOX_BYTES_MAX = Setting(
+    name="notifications.outbox_bytes_max",
+    kind=Size(least=4 * KIB, most=1024 * GIB),
+    default=2 * GIB,
+    affects="How much each shard keeps of events that webhooks have not taken yet. An event takes about 250 bytes. "
+    "An alert fires at half of this. Above it, the longest queue loses its oldest events. "
+    "The bound is lower where a data disk has no room for it.",
+)
+OUTBOX_BYTES_MIN = 16 * MIB
+"""A full disk lowers the bound no further, so that webhooks which keep up lose nothing."""
+LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
+BUCKETS_A_PIECE = 50
+
+_BACKLOG = gauge(
+    "dwd.notifying.backlog", "Events that wait in the shards that this node leads", "{event}", needed_by=Audience.OWNERS
+)
+_FULLNESS = gauge(
+    "dwd.notifying.fullness", "The share of its bound that the fullest outbox led here takes", needed_by=Audience.OWNERS
+)
+_log = structlog.get_logger("dwd.notifying")
+
+
+class _Comparison(NamedTuple):
+    """A shard at `position` had the rules of `buckets`. That object is replaced whenever a bucket changes."""
+
+    buckets: Sequence[str]
+    position: LogIndex
+    until: float
+
+
+class OutboxWorker:
+    """Worker "objects.outbox". `backlog` and `fullness` are the readings of the gauges."""
+
+    name = "objects.outbox"
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, room: DiskBudget) -> None:
+        self._meta, self._clock, self._room = meta, clock, room
+        self._caps: dict[GroupId, int] = {}
+        """The sizes that outboxes had when a disk ran out of room. Dropping events frees pages, not disk space."""
+        self._outboxes = Outboxes(meta, clock)
+        self._compared: dict[GroupId, _Comparison] = {}
+        self.backlog, self.fullness = 0, 0.0
+        self.idle_seconds = REST_SECONDS
+
+    async def export(self) -> None:
+        """Feeds the gauges until it is cancelled."""
+        with ExitStack() as stack:
+            stack.callback(_BACKLOG.watch(lambda: self.backlog))
+            stack.callback(_FULLNESS.watch(lambda: self.fullness))
+            await asyncio.Event().wait()
+
+    async def work(self) -> Progress:
+        """Raises the first failure, once no other shard has more to do."""
+        busy, trouble = False, list[DwError]()
+        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        try:
+            await self._room.report(bound if self._meta.view.buckets_with(KIND) else 0)
+        except DwError as error:
+            trouble.append(error)
+        found = await self._outboxes.queues()
+        self.backlog = sum(queue.events for queues in found.values() for queue in queues)
+        bounds = self._bounds({group: _size(queues) for group, queues in found.items()}, bound)
+        self.fullness = max((_size(queues) / bounds[group] for group, queues in found.items()), default=0.0)
+        self.idle_seconds = LOOK_SECONDS if self.backlog or self._meta.view.buckets_with(KIND) else REST_SECONDS
+        self._compared = {group: last for group, last in self._compared.items() if group in found}
+        for group, queues in found.items():
+            try:
+                busy |= _size(queues) > bounds[group] and await self._shrink(group)
+                await self._reconcile(group)
+            except DwError as error:
+                trouble.append(error)
+        if trouble and not busy:
+            raise trouble[0]
+        return Progress.BUSY if busy else Progress.IDLE
+
+    def _bounds(self, sizes: Mapping[GroupId, int], bound: int) -> dict[GroupId, int]:
+        """Lowers the bound of each shard to what its disks allow. The outboxes that have events share the room."""
+        budgets, growing = self._room.by_shard() if sizes else {}, max(1, sum(map(bool, sizes.values())))
+        floored = {group: max(size, OUTBOX_BYTES_MIN) for group, size in sizes.items() if group in budgets}
+        self._caps = {group: self._caps.get(group, size) for group, size in floored.items() if not budgets[group]}
+        allowed = {group: size + budgets[group] // growing for group, size in floored.items()} | self._caps
+        return {group: min(bound, allowed.get(group, bound)) for group in sizes}
+
+    async def _shrink(self, group: GroupId) -> bool:
+        """Drops events of the longest queue, which spares the webhooks that are well. Returns whether it did."""
+        await self._meta.freshness.ensure()  # the bound may have been raised
+        queues = await self._outboxes.queues_of(group)
+        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        excess = _size(queues) - min(bound, self._caps.get(group, bound))
+        if excess <= 0:
+            return False
+        longest = max(queues, key=lambda queue: queue.size_bytes)
+        limit = min(PAGE_MAX, ceil(excess * longest.events / longest.size_bytes))
+        command = RemoveEvents(bucket=longest.bucket, webhook=longest.webhook, position=INTEGER_MAX, limit=limit)
+        dropped = (await self._meta.shard(group, command, deadline=self._soon())).count
+        DROPPED.add(dropped)
+        remote = longest.webhook.partition("/")[0]
+        _log.error("a full outbox has lost events", group=group, bucket=longest.bucket, remote=remote, events=dropped)
+        return True
+
+    async def _reconcile(self, group: GroupId) -> None:
+        buckets, position, now = self._meta.view.buckets_with(KIND), self._meta.position(group), self._clock.monotonic()
+        last = self._compared.get(group)
+        if last is not None and last.buckets is buckets and (last.position == position or now < last.until):
+            return
+        present = await subscriptions(self._meta, group, deadline=self._soon())
+        names = sorted({*buckets, *present})
+        differing = (name if self._correction(group, name, present.get(name), 0) else "" for name in names)
+        if due := list(filter(None, await in_turns(collect(differing, BUCKETS_A_PIECE)))):
+            revision = self._meta.view.log_index()
+            await self._meta.refresh_view(deadline=self._soon())  # the rules must not be older than their revision
+            for name in due:
+                if command := self._correction(group, name, present.get(name), revision):
+                    await self._meta.shard(group, command, deadline=self._soon())
+        else:
+            self._compared[group] = _Comparison(buckets, position, now + REST_SECONDS)
+
+    def _correction(
+        self, group: GroupId, bucket: str, present: Subscription | None, revision: int
+    ) -> SetSubscription | None:
+        if group not in self._meta.holders(bucket):
+            return None
+        row, rules = self._meta.view.bucket(bucket), self._meta.view.documents(bucket).get(KIND, b"")
+        owner = "" if row is None else row.owner
+        is_equal = not rules if present is None else (present.owner, present.digest) == (owner, sha256(rules).digest())
+        return None if is_equal else SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def _size(queues: Sequence[EventQueue]) -> int:
+    return sum(queue.size_bytes for queue in queues)

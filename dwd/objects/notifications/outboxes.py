@@ -1,0 +1,62 @@
+"""Reads what the outboxes of the shards led here hold."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, LogIndex
+from dwd.base.notifications import OUTBOX_VERSION
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, ListQueues, ListSubscriptions, Subscription
+from dwd.runtime.observability.metrics import Audience, counter
+
+CALL_SECONDS = 10.0
+
+TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
+DROPPED = counter("dwd.notifying.dropped", "Events that an outbox lost", "{event}", needed_by=Audience.OWNERS)
+_log = structlog.get_logger("dwd.notifying")
+
+
+class Outboxes:
+    """Asks a shard for its queues only when it has changed, so that idle shards can hibernate."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._known: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
+
+    async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
+        """Has an item for each shard with an outbox that is led here. One that does not answer holds up no other."""
+        meta = self._meta
+        led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]
+        self._known = {group: self._known.get(group, (LogIndex(0), ())) for group in led}
+        for group in led:
+            if self._known[group][0] != (position := meta.position(group)):
+                try:
+                    self._known[group] = (position, await self.queues_of(group))
+                except DwError as error:
+                    _log.info("an outbox cannot be read now", group=group, error=error.message)
+        return {group: queues for group, (_, queues) in self._known.items()}
+
+    async def queues_of(self, group: GroupId) -> list[EventQueue]:
+        """Reads the queues of one shard, without the cache."""
+        found, query = list[EventQueue](), ListQueues()
+        while True:
+            page = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + CALL_SECONDS)
+            found += page.queues
+            if len(page.queues) < PAGE_MAX:
+                return found
+            query = ListQueues(after_bucket=found[-1].bucket, after_webhook=found[-1].webhook)
+
+
+async def subscriptions(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, Subscription]:
+    """Returns the shard's subscriptions by bucket."""
+    found: dict[str, Subscription] = {}
+    while True:
+        page = await meta.read_group(group, ListSubscriptions(after=next(reversed(found), "")), deadline=deadline)
+        found |= {one.bucket: one for one in page.subscriptions}
+        if len(page.subscriptions) < PAGE_MAX:
+            return found

@@ -1,0 +1,151 @@
+"""Sends one webhook its events from the shards led here.
+
+Invariant: a message begins at the head of its queue, and events leave the queue only after the webhook has taken them.
+So the first deliveries of a key's events are in order, whoever leads the shard. A message may come twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from http import HTTPStatus
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Unavailable
+from dwd.base.ids import GroupId, stamp_ms
+from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
+from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
+from dwd.objects.notifications.backoff import Pause, next_pause
+from dwd.objects.notifications.core.records import ObjectEvent, message
+from dwd.objects.notifications.feed_sender import FeedSender
+from dwd.objects.notifications.outboxes import CALL_SECONDS, DROPPED, TOLD
+from dwd.objects.notifications.webhook import Poster, Webhook
+
+MESSAGE_EVENTS_MAX = 200
+TURN_SECONDS = 5.0
+"""After so long the other webhooks may go on: a slow one gets the rest of its queues in its next turn."""
+SMALLER_SECONDS = 300.0
+"""Messages stay smaller for so long after an answer 413."""
+SKEW_MS_MAX = 60_000
+"""Control dates a bucket and a shard its events, so closer times do not prove which came first."""
+_REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
+"""One event may be the cause of these answers, so they pause its queue and not the whole webhook."""
+
+Queue = tuple[GroupId, str]
+"""A shard and a bucket."""
+
+_FEED = ""
+"""Stands for the change feed among the buckets of a shard."""
+_log = structlog.get_logger("dwd.notifying")
+
+
+class Sender:
+    """`name` is the one that rules give the webhook."""
+
+    def __init__(self, *, meta: MetaClient, clock: Clock, poster: Poster, region: str, name: str) -> None:
+        self._meta, self._clock, self._poster = meta, clock, poster
+        self._region, self._name = region, name
+        self.feed = FeedSender(meta=meta, clock=clock, poster=poster, region=region, name=name)
+        self._message_events, self._smaller_until = MESSAGE_EVENTS_MAX, 0.0
+        self._pauses: dict[Queue, Pause] = {}
+        self.refusal: Unavailable | None = None
+        """The last error that paused only one queue, while any is paused."""
+        self._last: Queue = (GroupId(0), _FEED)
+
+    async def send(
+        self, webhook: Webhook, rules: Mapping[str, Sequence[Rule]], led: Collection[GroupId], queues: Collection[Queue]
+    ) -> bool:
+        """Sends a message of each queue, or of fewer where that takes long. Returns whether there may be more."""
+        self.feed.keep(led)
+        self._pauses = {queue: self._pauses[queue] for queue in queues if queue in self._pauses}
+        self.refusal = self.refusal if self._pauses else None
+        more, until = False, self._clock.monotonic() + TURN_SECONDS
+        due = [*((group, _FEED) for group in led), *(queue for queue in queues if queue[0] in led)]
+        for group, bucket in sorted(due, key=lambda one: (one <= self._last, one)):
+            if self._clock.monotonic() >= until:
+                return True
+            self._last = (group, bucket)
+            if self._meta.version(group) < OUTBOX_VERSION:
+                more |= await self.feed.send(group, webhook, rules)
+                continue
+            if group not in self.feed.finished:
+                more |= await self.feed.finish(group, webhook, rules)
+            if bucket != _FEED and group in self.feed.finished:
+                more |= await self._send(group, bucket, webhook)
+        return more
+
+    async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
+        """Empties the queues of a webhook that fails, where their bucket names it no more.
+
+        The events of a deleted bucket stay as long as the remote does, also when its name is used again.
+        """
+        for group, bucket in queues:
+            if await self._is_wanted(group, bucket, remote_exists=remote_exists):
+                continue
+            end = (self._meta.position(group) + 1) << ORDINAL_BITS
+            await self._meta.refresh_view(deadline=self._soon())  # the shard may have got new rules before this node
+            if not await self._is_wanted(group, bucket, remote_exists=remote_exists):
+                _log.warning("events are discarded: their webhook fails, and no rule names it", bucket=bucket)
+                command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
+                while (await self._meta.shard(group, command, deadline=self._soon())).count == command.limit:
+                    continue
+
+    async def _is_wanted(self, group: GroupId, bucket: str, *, remote_exists: bool) -> bool:
+        view = self._meta.view
+        if (row := view.bucket(bucket)) is None:
+            return remote_exists
+        if any(rule.webhook == self._name for rule in decode_rules(view.documents(bucket).get(KIND, b""))):
+            return True
+        query = PeekQueue(bucket=bucket, webhook=self._name, limit=1)
+        head = await self._meta.read_group(group, query, deadline=self._soon())
+        return remote_exists and any(one.stamp < row.created for one in head.events)
+
+    async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
+        now, pause = self._clock.monotonic(), self._pauses.get((group, bucket))
+        if pause is not None and pause.holds(webhook, now):
+            return False
+        limit = self._message_events if now < self._smaller_until else MESSAGE_EVENTS_MAX
+        query = PeekQueue(bucket=bucket, webhook=self._name, limit=limit)
+        head = await self._meta.read_group(group, query, deadline=self._soon())
+        if not head.events:
+            return False
+        events = [
+            ObjectEvent(bucket, one.key, one.position >> ORDINAL_BITS, one.stamp, decode_details(one.details))
+            for one in head.events
+        ]
+        if len(self._permitted(bucket, events)) < len(events):
+            await self._meta.refresh_view(deadline=self._soon())
+            events = self._permitted(bucket, events)
+        try:
+            if events:
+                await self._poster.post(webhook, message(events, self._region))
+        except Unavailable as error:
+            status, now = error.fields.get("status"), self._clock.monotonic()
+            if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(events) > 1:
+                self._message_events, self._smaller_until = len(events) // 2, now + SMALLER_SECONDS
+                return True
+            if status in _REFUSALS:
+                self._pauses[group, bucket], self.refusal = next_pause(pause, webhook, now), error
+            raise
+        self._pauses.pop((group, bucket), None)
+        TOLD.add(len(events))
+        if withheld := len(head.events) - len(events):
+            DROPPED.add(withheld)
+            _log.error("events are dropped: they may be those of the name's new owner", bucket=bucket, events=withheld)
+        last = head.events[-1]
+        command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
+        await self._meta.shard(group, command, deadline=self._soon())
+        return head.more
+
+    def _permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
+        """A shard may keep the rules of a former owner for a moment, who must not hear of the new owner's objects."""
+        if (row := self._meta.view.bucket(bucket)) is None:
+            return events
+        earlier_unix_ms = stamp_ms(row.created) - SKEW_MS_MAX
+        return [one for one in events if one.details.owner == row.owner or stamp_ms(one.stamp) < earlier_unix_ms]
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS

@@ -1,0 +1,168 @@
+"""Sends the events of the shards led here to their webhooks. One that fails or is slow holds up no other."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, DwError, NotFound, WrongShard
+from dwd.base.notifications import KIND, Rule, decode_rules
+from dwd.base.work import Work
+from dwd.meta.client import MetaClient
+from dwd.objects.notifications.backoff import Pause, next_pause
+from dwd.objects.notifications.outboxes import Outboxes
+from dwd.objects.notifications.sender import TURN_SECONDS, Queue, Sender
+from dwd.objects.notifications.webhook import Poster, Webhook
+from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.turns import in_turns
+from dwd.runtime.worker import Progress
+
+WEBHOOKS_AT_ONCE = 16
+"""Only so many slow ones together hold up the rest. Those that have failed share as many slots of their own."""
+BUCKETS_A_PIECE = 50
+LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
+
+_FAILED = counter("dwd.notifying.failed", "Messages that webhooks did not take", "{message}", needed_by=Audience.OWNERS)
+_log = structlog.get_logger("dwd.notifying")
+
+RulesOf = Mapping[str, Mapping[str, Sequence[Rule]]]
+"""By webhook and bucket."""
+
+
+class NotifyWorker:
+    """Worker "objects.notify". `webhook_of` finds a webhook by the name that rules give; None: there is none.
+
+    Each webhook has its turns in a task of its own among `tasks`, which may outlive the call of `work` that began it.
+    """
+
+    name = "objects.notify"
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        clock: Clock,
+        tasks: Tasks,
+        poster: Poster,
+        webhook_of: Callable[[str], Webhook | None],
+        region: str,
+    ) -> None:
+        self._meta, self._clock, self._tasks, self._poster = meta, clock, tasks, poster
+        self._webhook_of, self._region = webhook_of, region
+        self._rules: tuple[Sequence[str], RulesOf] = ((), {})
+        """The buckets with rules as they were read last, and those rules."""
+        self._outboxes = Outboxes(meta, clock)
+        self._queues: dict[str, list[Queue]] = {}
+        """Those that had events at the last look, by webhook."""
+        self._senders: dict[str, Sender] = {}
+        self._pauses: dict[str, Pause] = {}
+        self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
+        self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
+        self._turns: dict[str, asyncio.Task[bool]] = {}
+        """Those under way, by webhook."""
+        self._trouble: list[Exception] = []
+        """What turns failed with since `work` raised it last."""
+        self._raised = False
+
+    @property
+    def idle_seconds(self) -> float:
+        """Long while nobody wants to hear anything: a change of control wakes the worker."""
+        return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
+
+    async def work(self) -> Progress:
+        """Begin a turn of each webhook that has none, and wait a moment for all to end. Raises the first failure."""
+        names = self._meta.view.buckets_with(KIND)
+        if names is not self._rules[0]:
+            self._rules = (names, await in_turns(self._read(names)))
+        found, self._queues = await self._outboxes.queues(), {}
+        for group, queues in found.items():
+            for queue in queues:
+                self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
+        if any(map(self._meta.leads, self._meta.shards())):
+            for name in {*self._rules[1], *self._queues, *self._senders} - self._turns.keys():
+                self._turns[name] = self._tasks.spawn(self._turn(name), name=self.name)
+        if not self._turns:
+            return Progress.IDLE
+        ended, _ = await asyncio.wait(self._turns.values(), timeout=LOOK_SECONDS)
+        self._turns = {name: turn for name, turn in self._turns.items() if turn not in ended}
+        # Failures in a row would make the whole worker back off, and so hold up the webhooks that are well.
+        self._raised = bool(self._trouble) and not self._raised
+        if self._raised:
+            first, self._trouble = self._trouble[0], []
+            raise first
+        return Progress.BUSY if self._turns or any(turn.result() for turn in ended) else Progress.IDLE
+
+    async def _turn(self, name: str) -> bool:
+        """Tell the webhook page after page, for a while; whether there may be more."""
+        has_failed = name in self._pauses or self._sender(name).refusal is not None
+        async with self._retry_slots if has_failed else self._slots:
+            until = self._clock.monotonic() + TURN_SECONDS
+            try:
+                while await self._tell(name):
+                    if self._clock.monotonic() >= until:
+                        return True
+            except Exception as error:  # noqa: BLE001 - `work` raises it
+                self._trouble.append(error)
+            return False
+
+    async def _tell(self, name: str) -> bool:
+        """Tell the webhook a page, unless it is to be left alone; whether there may be more."""
+        led = frozenset(filter(self._meta.leads, self._meta.shards()))
+        rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)
+        if not rules and not queues:
+            await sender.feed.forget(led)
+            del self._senders[name]
+            _ = self._pauses.pop(name, None)
+            return False
+        pause, webhook = self._pauses.get(name), None
+        try:
+            webhook = self._webhook_of(name)
+            if pause is not None and pause.holds(webhook, self._clock.monotonic()):
+                return False
+            if webhook is None:
+                raise _missing(name.partition("/")[0], min(rules) if rules else queues[0][1])
+            more = await sender.send(webhook, rules, led, queues)
+        except WrongShard:  # its children have the events
+            return False
+        except DwError as error:
+            _FAILED.add(1)
+            if error is not sender.refusal:
+                self._pauses[name] = next_pause(pause, webhook, self._clock.monotonic())
+            if error.code in {"notifying.webhook_failed", "notifying.webhook_missing"}:
+                await sender.discard_unwanted(queues, remote_exists=webhook is not None)
+            raise
+        _ = self._pauses.pop(name, None)
+        return more
+
+    def _sender(self, name: str) -> Sender:
+        if name not in self._senders:
+            self._senders[name] = Sender(
+                meta=self._meta, clock=self._clock, poster=self._poster, region=self._region, name=name
+            )
+        return self._senders[name]
+
+    def _read(self, names: Sequence[str]) -> Work[RulesOf]:
+        """Those of the buckets `names`."""
+        found: dict[str, dict[str, list[Rule]]] = {}
+        for number, bucket in enumerate(names, 1):
+            try:
+                for rule in decode_rules(self._meta.view.documents(bucket).get(KIND, b"")):
+                    found.setdefault(rule.webhook, {}).setdefault(bucket, []).append(rule)
+            except Corrupt as error:
+                _log.error("notification rules cannot be read", bucket=bucket, error=error.message)
+            if not number % BUCKETS_A_PIECE:
+                yield
+        return found
+
+
+def _missing(remote: str, bucket: str) -> NotFound:
+    """The error that `dwctl worker list` and the log show."""
+    return NotFound(
+        "notifying.webhook_missing",
+        f"bucket {bucket} tells webhook {remote}, which does not exist",
+        hint=f"`dwctl remote add {remote}` says where it is",
+    )

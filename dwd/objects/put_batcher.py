@@ -1,0 +1,177 @@
+"""Group commit for blocks: concurrent small puts at this gateway are written as one shared block (ADR 0067).
+
+A put is written at once, alone, if no write with its batch key is running. Later ones wait for that write to end.
+
+Invariants:
+* a separate task writes each batch, so cancelling one put does not affect the others;
+* if a batch cannot be written, each put retries alone, so none fails because of another's deadline;
+* a shared block is discarded only after all its puts have confirmed that metadata will never refer to it.
+
+Waiting puts count against the memory budget (`dwd.objects.memory_budgets`), which bounds all that is buffered here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId
+from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
+from dwd.base.policy import Policy
+from dwd.blocks.ports import BlockStore
+from dwd.meta.core.shard.bundles.commands import MEMBERS_MAX
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics, tracing
+from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.tasks import Tasks
+
+WAIT_SECONDS_MAX = 0.05
+"""The longest wait for the previous write, which may hang on a device."""
+
+_BUNDLES = metrics.counter(
+    "dwd.objects.bundles", "Blocks written for several small objects at once", "{block}", needed_by=Audience.DEVELOPERS
+)
+_BUNDLED = metrics.counter(
+    "dwd.objects.bundled", "Objects written into such blocks", "{object}", needed_by=Audience.DEVELOPERS
+)
+
+
+class BatchKey(NamedTuple):
+    """Puts with equal batch keys may share a block. `created` distinguishes buckets of the same name."""
+
+    bucket: str
+    created: int
+    group: GroupId
+    policy: Policy
+
+
+@dataclass(frozen=True, slots=True)
+class BatchEntry:
+    """The offset of one put in a written shared block, whose fragments name `key` as their owner."""
+
+    stored: StoredBlock
+    key: str
+    start: int
+    taken: set[int]
+    """The offsets of all entries of the block that are still in use."""
+
+
+class _Put(NamedTuple):
+    data: Buffer
+    key: str
+    deadline: float
+    seat: asyncio.Future[BatchEntry | None]
+    span: tracing.Span | None
+
+
+@dataclass(slots=True)
+class _Batch:
+    timer: asyncio.TimerHandle
+    puts: list[_Put] = field(default_factory=list)
+    length: int = 0
+
+
+class PutBatcher:
+    """Writes the objects of up to `object_bytes_max` for one gateway."""
+
+    def __init__(self, blocks: BlockStore, tasks: Tasks, object_bytes_max: int) -> None:
+        self.object_bytes_max = object_bytes_max
+        self._blocks, self._tasks = blocks, tasks
+        self._writing: Counter[BatchKey] = Counter()
+        self._gathered: dict[BatchKey, _Batch] = {}
+
+    async def write(self, batch_key: BatchKey, key: str, data: Buffer, *, deadline: float) -> StoredBlock | BatchEntry:
+        """Returns a whole block or an entry in a shared one, both durable. Raises as `BlockStore.write` does."""
+        if batch_key in self._writing:
+            with tracing.span("objects.bundle") as span:
+                put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
+                self._gather(batch_key, put)
+                if seat := await put.seat:
+                    return seat
+        self._writing[batch_key] += 1
+        try:
+            owner = Owner(bucket=batch_key.bucket, key=key)
+            return await self._blocks.write(data, policy=batch_key.policy, owner=owner, deadline=deadline)
+        finally:
+            self._written(batch_key)
+
+    def give_up(self, seat: BatchEntry) -> None:
+        """Notes that no command will ever refer to the entry. Giving up the last one discards the block."""
+        seat.taken.discard(seat.start)
+        if not seat.taken:
+            self._blocks.discard((seat.stored,))
+
+    def _gather(self, batch_key: BatchKey, put: _Put) -> None:
+        gathered = self._gathered.get(batch_key)
+        if gathered is None or len(gathered.puts) == MEMBERS_MAX or gathered.length + len(put.data) > BLOCK_BYTES:
+            self._send(batch_key)
+            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, batch_key)
+            gathered = self._gathered[batch_key] = _Batch(timer)
+        gathered.puts.append(put)
+        gathered.length += len(put.data)
+
+    def _written(self, batch_key: BatchKey) -> None:
+        self._writing[batch_key] -= 1
+        if not self._writing[batch_key]:
+            del self._writing[batch_key]
+        self._send(batch_key)
+
+    def _send(self, batch_key: BatchKey) -> None:
+        """Flushes the puts that are waiting."""
+        gathered = self._gathered.pop(batch_key, None)
+        if gathered is None:
+            return
+        gathered.timer.cancel()
+        puts = [put for put in gathered.puts if not put.seat.done()]
+        try:
+            task = self._tasks.spawn(self._write_bundle(batch_key, puts), name="bundle") if _pays(puts) else None
+        except DwError:
+            task = None
+        if task is None:
+            _leave_alone(puts)
+            return
+        self._writing[batch_key] += 1
+        task.add_done_callback(lambda _: _leave_alone(puts))
+        task.add_done_callback(lambda _: self._written(batch_key))
+
+    async def _write_bundle(self, batch_key: BatchKey, puts: list[_Put]) -> None:
+        data, owner = b"".join([put.data for put in puts]), Owner(bucket=batch_key.bucket, key=puts[0].key)
+        deadline = min(put.deadline for put in puts)
+        try:
+            with tracing.shared("objects.write_bundle", [put.span for put in puts]):
+                stored = await self._blocks.write(data, policy=batch_key.policy, owner=owner, deadline=deadline)
+        except DwError:
+            return
+        _BUNDLES.add(1)
+        _BUNDLED.add(len(puts))
+        start, taken = 0, set[int]()
+        for put in puts:
+            if not put.seat.done():
+                taken.add(start)
+                put.seat.set_result(BatchEntry(stored, owner.key, start, taken))
+            start += len(put.data)
+        if not taken:
+            self._blocks.discard((stored,))
+
+
+def _pays(puts: list[_Put]) -> bool:
+    """Returns whether a shared block saves fragments.
+
+    It saves none for two puts that would each be replicated, but together are large enough for erasure coding.
+    """
+    match [len(put.data) for put in puts]:
+        case [one, other]:
+            return not max(one, other) < SMALL_BLOCK_BYTES <= one + other
+        case lengths:
+            return len(lengths) > 1
+
+
+def _leave_alone(puts: list[_Put]) -> None:
+    """Tells each put that got no entry to write its own block."""
+    for put in puts:
+        if not put.seat.done():
+            put.seat.set_result(None)

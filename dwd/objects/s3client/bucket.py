@@ -1,0 +1,382 @@
+"""`RemoteBucket` over HTTP."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import aiohttp
+
+from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
+from dwd.base.numbers import parse_number
+from dwd.objects.core.etags import composite_etag
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3client.core import answers
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.features import ASSUMED, Feature, Features, conditions_of, holds, needed_for
+from dwd.objects.s3client.core.object_facts import (
+    check_download,
+    has_own_key,
+    has_tags,
+    headers_of,
+    is_decompressed,
+    object_of,
+    size_of,
+)
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.core.refusals import is_unsupported
+from dwd.objects.s3client.core.requests import Request, content_md5
+from dwd.objects.s3client.credentials import Credentials
+from dwd.objects.s3client.executor import RequestExecutor
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
+from dwd.objects.s3client.probe import FeatureStore, probe
+from dwd.objects.s3client.reader import HttpReader
+from dwd.objects.s3client.server import Server, lower
+from dwd.objects.s3client.upload_body import SentBody
+from dwd.objects.s3protocol.dates import parse_iso_date
+from dwd.objects.upload_port import Body
+from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
+from dwd.runtime.turns import in_turns
+
+PARTS_MAX = 10_000
+_FOLDER_CHARACTERS_MAX = 240
+"""The key of a probe fits into 1,024 bytes behind so many characters."""
+_WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
+
+
+class HttpBucket:
+    """Implements `dwd.objects.s3client.ports.RemoteBucket` and `MayDropTags`."""
+
+    def __init__(
+        self,
+        server: Server,
+        credentials: Credentials,
+        place: ServerAddress,
+        name: str,
+        store: FeatureStore | None = None,
+    ) -> None:
+        """Without a `store` the server is not probed, and only its refusals show what it lacks."""
+        self.name = name
+        self._executor = RequestExecutor(server, credentials, place, name)
+        self._clock = server.clock
+        self._phase_seconds = server.phase_seconds
+        self._store = store
+        self._refused: set[Feature] = set()
+        self._probe_refused = False
+        self.insist = self._executor.insist
+
+    async def features(self, folder: str) -> Features:
+        """Returns what the server supports. If that is not known yet, a probe writes below `folder`."""
+        if self._store is None:
+            return ASSUMED - self._refused
+        async with self._store.lock:
+            if (found := self._store.load()) is None:
+                found = await probe(self._executor, folder)
+                await self._store.save(found)
+        return found - self._refused
+
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        asked = [("list-type", "2"), ("encoding-type", "url"), ("prefix", prefix)]
+        position = [("start-after", after)] if after else []
+        keys, positions = LoopGuard(after), LoopGuard(position)
+        while True:
+            answer = await self._executor.ask(Request(method="GET", query=(*asked, *position)))
+            listing = await in_turns(answers.read_listing(answer.document))
+            if not all(one.key.startswith(prefix) for one in listing.objects):
+                raise answers.malformed("a listing of other keys than were asked for")
+            keys.advance(listing.last or None)
+            yield listing.objects
+            if not listing.truncated:
+                return
+            if not (listing.token or listing.last):
+                raise answers.malformed("a listing that does not say how it goes on")
+            position = [("continuation-token", listing.token)] if listing.token else [("start-after", listing.last)]
+            positions.advance(position)
+
+    async def keys_ever(self, prefix: str) -> AsyncGenerator[str, None]:
+        """Yields the key of every version, so also of objects that a delete marker hides."""
+        position: tuple[tuple[str, str], ...] = ()
+        guard = LoopGuard()
+        while True:
+            versions, position = await self.versions(prefix, position)
+            guard.advance(versions[-1] if versions else None)
+            for one in versions:
+                yield one.key
+            if not position:
+                return
+
+    async def versions(
+        self, prefix: str, position: tuple[tuple[str, str], ...], limit: int = 1_000
+    ) -> tuple[list[answers.ListedVersion], tuple[tuple[str, str], ...]]:
+        """Returns a page of versions and the position of the next, which is empty at the end."""
+        query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)), *position)
+        answer = await self._executor.ask(Request(method="GET", query=query))
+        versions, following = await in_turns(answers.read_versions(answer.document))
+        if following and following == position:
+            raise answers.malformed("a listing that does not say how it goes on")
+        return versions, following
+
+    async def find(self, key: str) -> RemoteObject | None:
+        request = Request(method="HEAD", key=key, headers=_WITH_CHECKSUM)
+        try:
+            response = await self._as_stored(request)
+        except DwError as error:
+            if error.fields.get("http_status") != 404:
+                raise
+            if await self._is_absent(key):
+                return None
+            response = await self._as_stored(request)
+        response.close()
+        headers = lower(response.headers)
+        return await self._with_tags(object_of(key, headers), headers)
+
+    async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        # To HEAD, SeaweedFS 4.18 gives the length of the whole object.
+        request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_only(etag))
+        try:
+            response = await self._executor.open(request)
+        except DwError as error:
+            if error.code not in {"remote.refused", "remote.not_offered", "remote.changed"}:
+                raise
+            return 0  # if the object is the cause and not the part number, its download fails too
+        response.close()
+        if "x-amz-mp-parts-count" not in response.headers and "content-range" not in response.headers:
+            return 0
+        return parse_number(response.headers.get("content-length", "")) or 0
+
+    async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> HttpReader:
+        response = await self._get(key, etag, wanted)
+        headers = lower(response.headers)
+        try:
+            info = object_of(key, headers)
+            if wanted is None:
+                info = await self._with_tags(info, headers)
+        except BaseException:
+            response.close()
+            raise
+
+        async def reopen(rest: ByteRange) -> aiohttp.ClientResponse:
+            return await self._get(key, info.etag, rest)
+
+        span = wanted or ByteRange(start=0, end=info.size)
+        return HttpReader(
+            info, span, response, reopen=reopen, pause=self._executor.pause, phase_seconds=self._phase_seconds
+        )
+
+    async def put(
+        self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        async with self._conditional(key, precondition) as conditions:
+            said = {**headers_of(headers), **conditions}
+            return await self._send(Request(method="PUT", key=key, headers=said, streams=True), body)
+
+    async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
+        answer = await self._executor.ask(_with_document("POST", "", "delete", answers.deletion(objects)))
+        left = await in_turns(answers.read_deletion(answer.document))
+        if not {one.key for one in left} <= {one.key for one in objects}:
+            raise answers.malformed("an error about an object that was not to be deleted")
+        return left
+
+    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+        request = Request(method="POST", key=key, query=(("uploads", ""),), headers=headers_of(headers))
+        answer = await self._executor.ask(request)
+        document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
+        return await in_turns(document)
+
+    async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
+        query = (("partNumber", str(number)), ("uploadId", upload))
+        etag = await self._send(Request(method="PUT", key=key, query=query, streams=True), body)
+        return CompletedPart(number=number, etag=etag)
+
+    async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
+        found: list[CompletedPart] = []
+        after, more = 0, True
+        while more:
+            query = (("uploadId", upload), ("part-number-marker", str(after)))
+            answer = await self._executor.ask(Request(method="GET", key=key, query=query))
+            page, following = await in_turns(answers.read_parts(answer.document))
+            if not all(after < part.number <= PARTS_MAX for part in page):
+                raise answers.malformed("a listing of other parts than were asked for")
+            found += page
+            after, more = following, following > 0
+        return tuple(found)
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        request = Request(
+            method="POST",
+            key=key,
+            query=(("uploadId", upload),),
+            headers={"content-type": "application/xml"},
+            document=answers.completion(parts),
+            slow=True,
+        )
+        try:
+            # A server that judges the conditions of PUT may still ignore them here.
+            async with self._conditional(key, precondition, check_first=True) as conditions:
+                answer = await self._executor.ask(replace(request, headers={**request.headers, **conditions}))
+        except (NotFound, Conflict):
+            # An earlier try may have completed it, and its answer was lost.
+            found, expected = await self.find(key), composite_etag([part.etag for part in parts])
+            if found is None or found.etag != expected:
+                raise
+            return expected
+        if etag := await in_turns(answers.read_completion(answer.document)):
+            return etag
+        found = await self.find(key)  # Ceph 16 leaves the ETag empty
+        if found is None or found.etag != composite_etag([part.etag for part in parts]):
+            raise answers.malformed("a completed upload without an ETag, whose object is not there")
+        return found.etag
+
+    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
+        found = await self.find(key)
+        if found is None or found.etag != etag or found.headers.tags:
+            return
+        try:
+            _ = await self._executor.command(_with_document("PUT", key, "tagging", answers.tagging(tags)))
+        except DwError as error:
+            if error.code != "remote.not_offered":
+                raise
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        try:
+            _ = await self._executor.command(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
+        except NotFound as error:
+            if error.code != "remote.no_such_upload":
+                raise
+
+    async def has_object_lock(self) -> bool:
+        """Returns whether objects in this bucket can be given a retention."""
+        try:
+            answer = await self._executor.ask(Request(method="GET", query=(("object-lock", ""),)))
+        except DwError as error:
+            if error.code != "remote.no_object_lock" and not is_unsupported(error):
+                raise
+            return False
+        return await in_turns(answers.read_object_lock(answer.document))
+
+    async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
+        """Locks a version or the current one in compliance mode. A longer lock stays, and a past time does nothing."""
+        if until_unix_ms <= self._clock.unix_ms():
+            return
+        which = (("versionId", version),) if version else ()
+        request = _with_document("PUT", key, "retention", answers.retention(until_unix_ms))
+        try:
+            _ = await self._executor.command(replace(request, query=(*request.query, *which)))
+        except DwError as error:
+            if error.retryable or isinstance(error, NotFound):
+                raise
+            head = await self._executor.ask(Request(method="HEAD", key=key, query=which))
+            if (parse_iso_date(head.headers.get("x-amz-object-lock-retain-until-date", "")) or 0) < until_unix_ms:
+                raise
+
+    async def set_legal_hold(self, key: str, *, held: bool) -> None:
+        """Sets or lifts the legal hold on the current version."""
+        _ = await self._executor.command(_with_document("PUT", key, "legal-hold", answers.legal_hold(held=held)))
+
+    @asynccontextmanager
+    async def _conditional(
+        self, key: str, precondition: Precondition, *, check_first: bool = False
+    ) -> AsyncIterator[dict[str, str]]:
+        """Yields the headers for a write. A precondition that the server cannot judge is checked here, just before.
+
+        Raises Unavailable if the server refuses the form of the headers. The next try then uses another form.
+        """
+        if not (precondition.if_match or precondition.if_none_match):
+            yield {}
+            return
+        features = await self._features_at(key)
+        check_first |= self._probe_refused
+        feature = needed_for(precondition, features)
+        # Ceph 16, known by its If-Match, ignores If-None-Match once versioning is switched on, also after the probe.
+        check_first |= feature is Feature.IF_NONE_MATCH and Feature.IF_MATCH not in features
+        if (check_first or feature is None) and not holds(precondition, await self.find(key)):
+            raise Conflict("remote.changed", f"{key!r} was changed on the server meanwhile")
+        try:
+            yield {} if feature is None else conditions_of(precondition, feature)
+        except DwError as error:
+            if feature is None or "http_status" not in error.fields:
+                raise
+            wrongly = error.code == "remote.changed" and holds(precondition, await self.find(key))
+            if error.fields["s3_code"] == "NotImplemented" or (wrongly and precondition.if_match):
+                self._refused.add(feature)
+            elif not wrongly:
+                raise
+            raise Unavailable("remote.condition_refused", f"the server refuses {feature}", hint="try again") from error
+
+    async def _features_at(self, key: str) -> Features:
+        """A policy may allow the write of this key and still refuse the probe's object beside it."""
+        if not self._probe_refused:
+            try:
+                return await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
+            except DwError as error:
+                if error.code != "remote.denied":
+                    raise
+                self._probe_refused = True
+        return ASSUMED - self._refused
+
+    async def _is_absent(self, key: str) -> bool:
+        """Asks by GET, because a 404 to HEAD may as well mean a missing bucket, or come from a proxy."""
+        try:
+            (await self._executor.open(Request(method="GET", key=key, headers={"range": "bytes=0-0"}))).close()
+        except DwError as error:
+            if error.code not in {"remote.no_such_key", "remote.no_such_range"}:
+                raise
+            return error.code == "remote.no_such_key"
+        return False
+
+    async def _as_stored(self, request: Request) -> aiohttp.ClientResponse:
+        """Opens an object. gzip is accepted only after the server unpacked it, since others would compress then."""
+        response = await self._executor.open(request)
+        headers = lower(response.headers)
+        if not is_decompressed(headers) and size_of(headers) is not None:
+            return response
+        response.close()
+        return await self._executor.open(replace(request, accepts_gzip=True))
+
+    async def _with_tags(self, found: RemoteObject, headers: Mapping[str, str]) -> RemoteObject:
+        """The head of an answer says only how many there are."""
+        if not has_tags(headers):
+            return found
+        answer = await self._executor.ask(Request(method="GET", key=found.key, query=(("tagging", ""),)))
+        tags = await in_turns(answers.read_tags(answer.document))
+        return replace(found, headers=replace(found.headers, tags=tags))
+
+    async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
+        headers = {**_WITH_CHECKSUM, **_only(etag)}
+        if wanted is not None:
+            headers["range"] = f"bytes={wanted.start}-{wanted.end - 1}"
+        response = await self._as_stored(Request(method="GET", key=key, headers=headers))
+        try:
+            check_download(key, response.status, lower(response.headers), etag, wanted)
+        except DwError:
+            response.close()
+            raise
+        return response
+
+    async def _send(self, request: Request, body: Body) -> str:
+        """The etag of what arrived. Raises what the body raised."""
+        sent = SentBody(body)
+        digest = base64.b64encode(await sent.digest()).decode()  # AWS requires it where objects are locked by default
+        headers = {**request.headers, "content-length": str(sent.length), "content-md5": digest}
+        try:
+            answer = await self._executor.send(replace(request, headers=headers), sent.chunks())
+        except DwError as error:
+            if sent.failure is not None:
+                raise sent.failure from error
+            raise
+        etag = answers.unquoted(answer.headers.get("etag", ""))
+        sent.check(etag, is_md5=not has_own_key(answer.headers))
+        return etag
+
+
+def _only(etag: str) -> dict[str, str]:
+    return {"if-match": answers.quoted(etag)} if etag else {}
+
+
+def _with_document(method: str, key: str, resource: str, document: bytes) -> Request:
+    headers = {"content-md5": content_md5(document), "content-type": "application/xml"}
+    return Request(method=method, key=key, query=((resource, ""),), headers=headers, document=document)

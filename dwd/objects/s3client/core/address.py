@@ -1,0 +1,77 @@
+"""Computes the host and the path prefix of the requests to a bucket.
+
+Source: AWS "Virtual hosting of buckets", "Amazon S3 endpoints and quotas".
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
+
+from dwd.base.errors import InvalidArgument
+from dwd.objects.s3protocol.encoding import encode
+
+AWS_REGION = "us-east-1"
+"""The default region of other servers, and the one in which AWS can locate every bucket."""
+_PORTS = {"https": 443, "http": 80}
+_URL_CHARACTERS_MAX = 255
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerAddress:
+    """The address of an S3 server. `endpoint` is empty for AWS, whose host follows from the region."""
+
+    endpoint: str = ""
+    region: str = AWS_REGION
+    virtual_host: bool = False
+    """Puts the bucket into the host name. On AWS this always applies, unless dots would break the certificate."""
+
+    @property
+    def is_aws(self) -> bool:
+        return not self.endpoint
+
+    def of_region(self, region: str) -> ServerAddress:
+        """Returns the address of the same server for another region."""
+        return replace(self, region=region)
+
+    def base(self, bucket: str) -> tuple[str, str]:
+        """Returns the scheme and host of a bucket, and the path before the key."""
+        scheme, host = self._host()
+        if self.virtual_host or (self.is_aws and "." not in bucket):
+            return f"{scheme}://{bucket}.{host}", "/"
+        return f"{scheme}://{host}", f"/{encode(bucket)}/"
+
+    def _host(self) -> tuple[str, str]:
+        if self.is_aws:
+            suffix = "amazonaws.com.cn" if self.region.startswith("cn-") else "amazonaws.com"
+            return "https", f"s3.{self.region}.{suffix}"
+        parts = urlsplit(self.endpoint)
+        return parts.scheme, parts.netloc
+
+
+def check_endpoint(url: str) -> str:
+    """Returns the endpoint normalised for `ServerAddress`. Raises InvalidArgument remote.endpoint."""
+    try:
+        parts = urlsplit(url if "://" in url else f"https://{url}")
+        port = parts.port
+    except ValueError:
+        raise _bad_endpoint(url) from None
+    scheme, host = parts.scheme.lower(), (parts.hostname or "").lower()
+    extra = parts.username or parts.password or parts.path.strip("/") or parts.query or parts.fragment
+    if scheme not in _PORTS or not host or extra or not host.isascii() or len(url) > _URL_CHARACTERS_MAX:
+        raise _bad_endpoint(url)
+    host = f"[{host}]" if ":" in host else host
+    return f"{scheme}://{host}" if port in {None, _PORTS[scheme]} else f"{scheme}://{host}:{port}"
+
+
+def _bad_endpoint(url: str) -> InvalidArgument:
+    return InvalidArgument(
+        "remote.endpoint",
+        f"not the address of an S3 server: {_without_user(url)[:100]!r}",
+        hint="write it like https://minio.example.com:9000, without a bucket and without keys",
+    )
+
+
+def _without_user(url: str) -> str:
+    """Removes everything before an "@", since it may be a secret."""
+    return url.rpartition("@")[2]

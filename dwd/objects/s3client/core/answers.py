@@ -1,0 +1,213 @@
+"""The documents that S3 servers answer with, as values.
+
+Servers differ: with or without a namespace, names encoded or not, etags with or without quotes. What is not as S3 says
+raises Corrupt: a listing that was half understood would make a copy that lacks objects.
+
+Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUpload, DeleteObjects.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from urllib.parse import unquote_plus
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.base.work import Work, collect
+from dwd.objects.s3client.ports import RemoteObject, Undeleted
+from dwd.objects.s3protocol.dates import iso_date, parse_iso_date
+from dwd.objects.s3protocol.xml_read import Element, children, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_write import document, element
+from dwd.objects.values import CompletedPart
+
+ROWS_A_PIECE = 200
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listing:
+    """A page and where the next one begins: `token` is the server's word for it, `last` the last key shown."""
+
+    objects: tuple[RemoteObject, ...]
+    truncated: bool
+    token: str
+    last: str
+
+
+def read(data: bytes, root: str) -> Work[Element]:
+    """The root of an answer. Raises Corrupt remote.malformed_answer."""
+    if f"<{(alias := root.removesuffix('Result') + 'Response')} ".encode() in data[:200]:  # as moto names some roots
+        root = alias
+    try:
+        return (yield from parse_document(data.strip(), root))
+    except InvalidArgument as error:
+        raise malformed(f"not a {root}: {error.fields.get('why', error.message)}") from error
+
+
+def read_listing(data: bytes) -> Work[Listing]:
+    """Of ListObjectsV2."""
+    tree = yield from read(data, "ListBucketResult")
+    decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
+    objects: list[RemoteObject] = []
+    for number, one in enumerate(children(tree, "Contents")):
+        if number % ROWS_A_PIECE == ROWS_A_PIECE - 1:
+            yield
+        objects.append(_listed(texts_of(one), decode))
+    if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
+        raise malformed("a listing that leaves out some of its keys")
+    token = text_of(tree, "NextContinuationToken") or ""
+    return Listing(
+        objects=tuple(objects),
+        truncated=_is_truncated(tree, unsaid=bool(objects or token)),
+        token=token,
+        last=objects[-1].key if objects else "",
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListedVersion:
+    key: str
+    version: str
+    modified_unix_ms: int | None
+
+
+def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
+    """Reads ListObjectVersions: its versions, and the query that goes on, which is empty at the end."""
+    tree = yield from read(data, "ListVersionsResult")
+    decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
+    listed = (
+        ListedVersion(
+            key=decode(text_of(one, "Key") or ""),
+            version=text_of(one, "VersionId") or "",
+            modified_unix_ms=parse_iso_date(text_of(one, "LastModified") or ""),
+        )
+        for one in children(tree, "Version")
+    )
+    versions = yield from collect(listed, ROWS_A_PIECE)
+    following = (
+        ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
+        ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
+    )
+    truncated = _is_truncated(tree, unsaid=bool(following[0][1]))
+    if not all(one.key for one in versions) or (truncated and not following[0][1]):
+        raise malformed("a listing of versions that lacks a key")
+    return versions, following if truncated else ()
+
+
+def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
+    """Returns whether another page must be asked for. `unsaid` applies where the server leaves that out."""
+    said = text_of(tree, "IsTruncated")
+    if said is None and tree.children:
+        return unsaid
+    word = (said or "").strip().lower()
+    if word not in {"true", "1", "false", "0"}:
+        raise malformed("a listing that does not say whether it is complete")
+    return word in {"true", "1"}
+
+
+def _listed(said: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
+    size, modified = parse_number(said.get("Size", "")), parse_iso_date(said.get("LastModified", ""))
+    if size is None or modified is None or not said.get("Key"):
+        raise malformed("an object without a key, size or date")
+    return RemoteObject(
+        key=decode(said["Key"]),
+        size=size,
+        etag=unquoted(said.get("ETag", "")),
+        modified_unix_ms=modified,
+    )
+
+
+def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
+    """Of ListParts: the parts, and after which number the next page begins; 0: there is none."""
+    tree = yield from read(data, "ListPartsResult")
+    found: list[CompletedPart] = []
+    for one in children(tree, "Part"):
+        said = texts_of(one)
+        number = parse_number(said.get("PartNumber", ""))
+        if not number or "ETag" not in said:
+            raise malformed("a part without a number or etag")
+        found.append(CompletedPart(number=number, etag=unquoted(said["ETag"])))
+    more = _is_truncated(tree, unsaid=bool(found))
+    if more and not found:
+        raise malformed("a listing that does not say how it goes on")
+    return tuple(found), found[-1].number if more else 0
+
+
+def read_tags(data: bytes) -> Work[dict[str, str]]:
+    """Of GetObjectTagging."""
+    tree = yield from read(data, "Tagging")
+    said = [texts_of(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
+    return {one.get("Key", ""): one.get("Value", "") for one in said}
+
+
+def read_completion(data: bytes) -> Work[str]:
+    """Reads CompleteMultipartUpload, and returns the ETag, which may be empty."""
+    return unquoted(text_of((yield from read(data, "CompleteMultipartUploadResult")), "ETag") or "")
+
+
+def read_object_lock(data: bytes) -> Work[bool]:
+    """Reads GetObjectLockConfiguration, and returns whether the lock is enabled."""
+    tree = yield from read(data, "ObjectLockConfiguration")
+    return (text_of(tree, "ObjectLockEnabled") or "").strip() == "Enabled"
+
+
+def read_text(data: bytes, root: str, name: str) -> Work[str]:
+    """The text of one child that must be there."""
+    found = text_of((yield from read(data, root)), name)
+    if not found:
+        raise malformed(f"a {root} without {name}")
+    return found
+
+
+def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
+    """Of DeleteObjects, which answers 200 whatever became of the single ones."""
+    tree = yield from read(data, "DeleteResult")
+    said = [texts_of(one) for one in children(tree, "Error") if text_of(one, "Code") != "NoSuchKey"]
+    return tuple(Undeleted(key=one.get("Key", ""), why=one.get("Message") or one.get("Code", "")) for one in said)
+
+
+def completion(parts: Iterable[CompletedPart]) -> bytes:
+    """The document that completes an upload."""
+    rows = (f"<Part>{element('PartNumber', part.number)}{element('ETag', quoted(part.etag))}</Part>" for part in parts)
+    return document("CompleteMultipartUpload", *rows)
+
+
+def deletion(objects: Sequence[RemoteObject]) -> bytes:
+    """The document that deletes objects; only what could not be deleted is told."""
+    rows = (
+        f"<Object>{element('Key', one.key)}{element('ETag', quoted(one.etag)) if one.etag else ''}</Object>"
+        for one in objects
+    )
+    return document("Delete", element("Quiet", True), *rows)
+
+
+def tagging(tags: Mapping[str, str]) -> bytes:
+    """Returns the document that sets the tags of an object."""
+    rows = (f"<Tag>{element('Key', name)}{element('Value', value)}</Tag>" for name, value in tags.items())
+    return document("Tagging", "<TagSet>", *rows, "</TagSet>")
+
+
+def retention(until_unix_ms: int) -> bytes:
+    """Returns the document that locks a version in compliance mode."""
+    return document("Retention", element("Mode", "COMPLIANCE"), element("RetainUntilDate", iso_date(until_unix_ms)))
+
+
+def legal_hold(*, held: bool) -> bytes:
+    """Returns the document that sets or lifts a legal hold."""
+    return document("LegalHold", element("Status", "ON" if held else "OFF"))
+
+
+def unquoted(etag: str) -> str:
+    return etag.strip().removeprefix("W/").strip('"')
+
+
+def quoted(etag: str) -> str:
+    return f'"{etag}"'
+
+
+def malformed(why: str) -> Corrupt:
+    return Corrupt(
+        "remote.malformed_answer",
+        f"the server's answer is not S3's: {why}",
+        hint="is the address that of an S3 server, and not of its console or a proxy?",
+    )

@@ -1,0 +1,117 @@
+"""What the head of an answer says of an object, and the headers that say it in a request.
+
+Source: AWS GetObject, HeadObject, PutObject; "User-defined object metadata" (text that is not ASCII comes back as
+encoded words).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from urllib.parse import quote, urlencode
+
+from dwd.base.errors import Conflict
+from dwd.base.numbers import parse_number
+from dwd.objects.core.etags import is_digest
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3client.core.answers import malformed, unquoted
+from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
+from dwd.objects.s3protocol.dates import parse_http_date
+from dwd.objects.s3protocol.encoded_words import plain_text
+from dwd.objects.values import Checksum, ObjectHeaders
+
+_SYSTEM = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
+_USER_PREFIX = "x-amz-meta-"
+_OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-side-encryption-aws-kms-key-id")
+"""Objects that are encrypted so have an etag of another making."""
+
+
+def object_of(key: str, headers: Mapping[str, str]) -> RemoteObject:
+    """`headers` have lower-case names. Raises Corrupt remote.malformed_answer."""
+    size = size_of(headers)
+    modified = parse_http_date(headers.get("last-modified", ""))
+    if size is None or modified is None:
+        raise malformed("an object without a length or date")
+    etag = unquoted(headers.get("etag", ""))
+    if _is_web_page(etag, headers):
+        raise malformed("a web page in place of an object")
+    return RemoteObject(
+        key=key,
+        size=size,
+        etag=etag,
+        modified_unix_ms=modified * 1_000,
+        headers=ObjectHeaders(
+            content_type=headers.get("content-type") or "application/octet-stream",
+            system={name: plain_text(headers[name]) for name in _SYSTEM if name in headers},
+            user={
+                name.removeprefix(_USER_PREFIX): plain_text(value)
+                for name, value in headers.items()
+                if name.startswith(_USER_PREFIX)
+            },
+        ),
+        checksum=_checksum(headers),
+        etag_is_digest=is_digest(etag) and not has_own_key(headers),
+    )
+
+
+def size_of(headers: Mapping[str, str]) -> int | None:
+    """Of the whole object, also where a part of it is answered."""
+    total = headers.get("content-range", "").rpartition("/")[2]
+    return parse_number(total or headers.get("content-length") or headers.get("x-goog-stored-content-length", ""))
+
+
+def is_decompressed(headers: Mapping[str, str]) -> bool:
+    """Returns whether Google Cloud Storage has unpacked an object that it stores with gzip."""
+    return headers.get("x-goog-stored-content-encoding") == "gzip" and headers.get("content-encoding") != "gzip"
+
+
+def check_download(key: str, status: int, headers: Mapping[str, str], etag: str, wanted: ByteRange | None) -> None:
+    """Raises Conflict or Corrupt unless an answer to GET holds the state and the bytes that were asked for."""
+    found = object_of(key, headers)
+    if is_decompressed(headers):
+        raise malformed("an object that is unpacked on its way; give it Cache-Control: no-transform")
+    if etag and found.etag != etag:
+        raise Conflict("remote.changed", f"the server sent another state of {key!r} than was asked for")
+    start, end = (0, found.size) if wanted is None else (wanted.start, min(wanted.end, found.size))
+    if "content-range" in headers:
+        right = headers["content-range"].endswith(f" {start}-{end - 1}/{found.size}")
+    else:
+        right = status == 200 and (start, end) == (0, found.size)
+    if not right:
+        raise malformed("other bytes of the object than were asked for")
+
+
+def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
+    """Web servers send a length and a date too, but neither S3's headers nor its kind of ETag."""
+    if is_digest(etag.partition("-")[0]) or any(name.startswith(("x-amz-", "x-goog-")) for name in headers):
+        return False
+    return not etag or headers.get("content-type", "").startswith("text/html")
+
+
+def has_own_key(headers: Mapping[str, str]) -> bool:
+    """Whether an answer is about an object whose etag is no digest of its bytes."""
+    return any(name in headers for name in _OWN_KEY)
+
+
+def has_tags(headers: Mapping[str, str]) -> bool:
+    """Whether the object has tags, which are told apart."""
+    return bool(parse_number(headers.get("x-amz-tagging-count", "")))
+
+
+def headers_of(said: ObjectHeaders) -> dict[str, str]:
+    """For a request that stores the object."""
+    return {
+        **({"x-amz-tagging": urlencode(said.tags, quote_via=quote)} if said.tags else {}),
+        "content-type": said.content_type,
+        **said.system,
+        **{_USER_PREFIX + name: value for name, value in said.user.items()},
+    }
+
+
+def _checksum(headers: Mapping[str, str]) -> Checksum | None:
+    """Of the whole object: one made of its parts' says nothing about the bytes alone."""
+    for name, kind in KIND_OF_HEADER.items():
+        value = headers.get(name)
+        if value is not None and "-" not in value and headers.get("x-amz-checksum-type", "") != "COMPOSITE":
+            return Checksum(kind=kind, value=value)
+    return None

@@ -1,0 +1,33 @@
+"""Detects listings that never end, in constant memory and for any order of keys.
+
+Source: R. P. Brent's cycle detection, which compares each value with the one at the last power of two.
+"""
+
+from __future__ import annotations
+
+from dwd.objects.s3client.core.answers import malformed
+
+EMPTY_PAGES_MAX = 1_000
+"""A server may send empty pages in a row while it skips delete markers."""
+
+
+class LoopGuard:
+    """Follows the pages of one listing. `start` is the entry after which the listing begins."""
+
+    def __init__(self, start: object = None) -> None:
+        self._previous = self._checkpoint = start
+        self._pages = self._empty = 0
+
+    def advance(self, last: object) -> None:
+        """Notes the last entry of a page, or None for an empty page. Raises Corrupt if the listing repeats itself."""
+        if last is None:
+            self._empty += 1
+            if self._empty > EMPTY_PAGES_MAX:
+                raise malformed(f"a listing with over {EMPTY_PAGES_MAX:,} empty pages in a row")
+            return
+        if last in (self._previous, self._checkpoint):
+            raise malformed("a listing that repeats itself")
+        self._previous, self._empty = last, 0
+        self._pages += 1
+        if self._pages.bit_count() == 1:
+            self._checkpoint = last

@@ -1,0 +1,127 @@
+"""A request to an S3 server, and its signature.
+
+Invariants: what is signed is what is sent: the path encoded once, never normalised; a body that is known is signed with
+its digest, one that streams is not (UNSIGNED-PAYLOAD), for then its digest is known too late.
+Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters".
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3protocol.dates import basic
+from dwd.objects.s3protocol.encoding import encode
+from dwd.objects.s3protocol.signing import (
+    ALGORITHM,
+    UNSIGNED_PAYLOAD,
+    SigningKeys,
+    canonical_query,
+    scope_of,
+    signature,
+    string_to_sign,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Keys:
+    """What requests are signed with. A `session_token` comes with keys that run out."""
+
+    access_key: str
+    secret_key: str = field(repr=False)
+    session_token: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """`key` empty: of the bucket itself. `headers` have lower-case names."""
+
+    method: str
+    key: str = ""
+    query: tuple[tuple[str, str], ...] = ()
+    headers: Mapping[str, str] = field(default_factory=dict)
+    document: bytes = b""
+    streams: bool = False
+    """Its body comes from elsewhere, and is not signed."""
+    accepts_gzip: bool = False
+    """The header that says so is not signed, because proxies rewrite it."""
+    slow: bool = False
+    """The server may send white space for minutes before its answer."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SignedRequest:
+    """`url` is encoded and to be sent as it is."""
+
+    method: str
+    url: str
+    headers: Mapping[str, str] = field(repr=False)
+    document: bytes = field(default=b"", repr=False)
+
+
+class Signer:
+    """Signs requests to one bucket."""
+
+    def __init__(self, bucket: str) -> None:
+        self._bucket = bucket
+        self._keys = SigningKeys(entries_max=16)
+
+    def sign(self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int) -> SignedRequest:
+        base, start = place.base(self._bucket)
+        path = start + encode(request.key, keep="/")
+        query = canonical_query(request.query)
+        stamp = basic(unix_seconds)
+        payload = UNSIGNED_PAYLOAD if request.streams else hashlib.sha256(request.document).hexdigest()
+        headers = {
+            **request.headers,
+            "host": base.partition("://")[2],
+            "x-amz-content-sha256": payload,
+            "x-amz-date": stamp,
+        }
+        if keys.session_token:
+            headers["x-amz-security-token"] = keys.session_token
+        names = sorted(headers)
+        signed = ";".join(names)
+        lines = "".join(f"{name}:{' '.join(headers[name].split())}\n" for name in names)
+        scope = scope_of(stamp[:8], place.region)
+        text = string_to_sign(
+            f"{request.method}\n{path}\n{query}\n{lines}\n{signed}\n{payload}", stamp=stamp, scope=scope
+        )
+        made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        headers["authorization"] = (
+            f"{ALGORITHM} Credential={keys.access_key}/{scope}, SignedHeaders={signed}, Signature={made}"
+        )
+        if request.accepts_gzip:
+            headers["accept-encoding"] = "gzip"
+        url = f"{base}{path}?{query}" if query else base + path
+        return SignedRequest(method=request.method, url=url, headers=headers, document=request.document)
+
+    def presign(
+        self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int, lasts_seconds: int
+    ) -> str:
+        """Returns an address with which anybody can make the request for so long. Its headers are not signed."""
+        base, start = place.base(self._bucket)
+        path, stamp = start + encode(request.key, keep="/"), basic(unix_seconds)
+        scope = scope_of(stamp[:8], place.region)
+        claim = {
+            "X-Amz-Algorithm": ALGORITHM,
+            "X-Amz-Credential": f"{keys.access_key}/{scope}",
+            "X-Amz-Date": stamp,
+            "X-Amz-Expires": str(lasts_seconds),
+            "X-Amz-SignedHeaders": "host",
+        }
+        query = canonical_query((*request.query, *claim.items()))
+        canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
+        text = string_to_sign(canonical, stamp=stamp, scope=scope)
+        made = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        if not {".", ".."}.isdisjoint(request.key.split("/")):  # browsers would take such segments out of the path
+            path = start + encode(request.key)
+        return f"{base}{path}?{query}&X-Amz-Signature={made}"
+
+
+def content_md5(document: bytes) -> str:
+    """Returns the value of the header Content-MD5."""
+    return base64.b64encode(hashlib.md5(document, usedforsecurity=False).digest()).decode()

@@ -1,0 +1,54 @@
+"""Decides when to retry a failed request, and how to back off from a server that says "slow down".
+
+All requests to one server share an `AdaptiveThrottle`. Its pause doubles with each "slow down" and shrinks on success.
+Each request waits a random part of the pause, so that they do not all return at once.
+
+Source: AWS Architecture Blog, "Exponential Backoff And Jitter" (full jitter); AWS "Retry behavior".
+"""
+
+from __future__ import annotations
+
+from dwd.base.clock import Rng
+from dwd.base.errors import Busy, Corrupt, DwError
+
+TRIES_MAX = 6
+PAUSE_SECONDS_MIN = 0.2
+PAUSE_SECONDS_MAX = 20.0
+WANTED_SECONDS_MAX = 60.0
+"""The longest pause that a server may ask for itself."""
+_DOUBLINGS_MAX = 8
+
+
+def should_retry(error: DwError) -> bool:
+    """Returns whether to retry. Corrupt data is retried too, since it may have been damaged in transit."""
+    return error.retryable or isinstance(error, Corrupt)
+
+
+def pause_seconds(failures: int, rng: Rng) -> float:
+    """Returns the delay after that many consecutive failures."""
+    full = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * float(1 << min(failures, _DOUBLINGS_MAX)))
+    return rng.uniform(0.0, full)
+
+
+class AdaptiveThrottle:
+    """The back-off state of one server. Times are seconds of the monotonic clock."""
+
+    def __init__(self, rng: Rng) -> None:
+        self._rng = rng
+        self._pause = 0.0
+        self._until = 0.0
+
+    def wait_seconds(self, now: float) -> float:
+        """Returns how long the next request must wait."""
+        return max(0.0, self._until - now) * self._rng.uniform(0.5, 1.0) if self._until > now else 0.0
+
+    def failed(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
+        """Records a failure. `wanted_seconds` is the server's Retry-After."""
+        if not isinstance(error, Busy):
+            return
+        if now >= self._until:  # requests that were on their way together are one sign, not many
+            self._pause = min(PAUSE_SECONDS_MAX, max(PAUSE_SECONDS_MIN, 2 * self._pause))
+        self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))
+
+    def answered(self) -> None:
+        self._pause *= 0.9

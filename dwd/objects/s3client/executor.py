@@ -1,0 +1,173 @@
+"""Signs, sends and retries the requests to one bucket.
+
+If an error shows that the bucket is in another region or that the credentials have expired, the request is corrected
+and sent again. A streaming body cannot be replayed: it is sent once, and the caller retries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import TypeVar
+
+import aiohttp
+
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.numbers import parse_number
+from dwd.base.units import MIB
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.answers import malformed
+from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, refusal, refusal_within
+from dwd.objects.s3client.core.requests import Keys, Request, Signer
+from dwd.objects.s3client.core.retry_policy import TRIES_MAX, pause_seconds, should_retry
+from dwd.objects.s3client.credentials import Credentials
+from dwd.objects.s3client.server import PROGRESS_BYTES, Server, lower, translated
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+ANSWER_BYTES_MAX = 16 * MIB
+"""A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
+SLOW_PHASES = 30
+"""A slow request has this many times the usual time for its document."""
+DETOURS_MAX = 2
+"""How often one request may be repeated for another region or newer credentials."""
+
+_SUCCESS = frozenset({200, 201, 204, 206})
+
+A = TypeVar("A")
+_REQUESTS = metrics.counter(
+    "dwd.s3client.requests",
+    "Requests to other S3 servers, by method and outcome",
+    "{request}",
+    labels=("method", "status"),
+    needed_by=Audience.ON_CALL,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """A complete response. `headers` have lower-case names."""
+
+    headers: Mapping[str, str]
+    document: bytes
+
+
+class RequestExecutor:
+    """Executes requests against one bucket."""
+
+    def __init__(self, server: Server, credentials: Credentials, place: ServerAddress, bucket: str) -> None:
+        self._server = server
+        self._credentials = credentials
+        self._place = place
+        self._signer = Signer(bucket)
+
+    async def ask(self, request: Request) -> Answer:
+        """Returns the response, or raises the error that it contains."""
+
+        async def once() -> Answer:
+            return await self._read(await self._asked(request), SLOW_PHASES if request.slow else 1)
+
+        return await self.insist(once)
+
+    async def command(self, request: Request) -> Answer:
+        """Makes a request whose success has no document. Raises Corrupt if one comes, such as a login page."""
+        return _without_document(await self.ask(request))
+
+    async def open(self, request: Request) -> aiohttp.ClientResponse:
+        """Returns a response with an unread body. The caller must close it."""
+        return await self.insist(lambda: self._asked(request))
+
+    async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
+        """Works like `command`, but sends a streaming body and does not retry."""
+        return _without_document(await self._read(await self._asked(request, body)))
+
+    async def pause(self, failures: int) -> None:
+        """Waits before the next attempt, after that many failures."""
+        await asyncio.sleep(pause_seconds(failures, self._server.rng))
+
+    async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
+        """Repeats a call with back-off while its error is retryable."""
+        failures = 0
+        while True:
+            try:
+                return await act()
+            except DwError as error:
+                failures += 1
+                if failures == TRIES_MAX or not should_retry(error):
+                    raise
+            await self.pause(failures)
+
+    async def _asked(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> aiohttp.ClientResponse:
+        """Returns a successful response. Raises the error of any other."""
+        detours = 0
+        while True:
+            await self._server.breathe()
+            keys = await self._credentials.keys()
+            now = self._server.clock.unix_ms() // 1_000
+            signed = self._signer.sign(request, self._place, keys, unix_seconds=now)
+            response = await self._server.exchange(signed, body)
+            _REQUESTS.add(method=request.method, status=response.status // 100 * 100)
+            if response.status in _SUCCESS:
+                self._server.throttle.answered()
+                return response
+            refused = await self._refusal(response)
+            if detours == DETOURS_MAX or not await self._learnt(refused, keys):
+                raise refused.error
+            detours += 1
+            if body is not None:
+                raise Unavailable("remote.moved", "the bucket is to be asked in another way", hint="try again")
+
+    async def _learnt(self, refused: Refusal, keys: Keys) -> bool:
+        """Returns whether to retry at once, because the region or the credentials have changed."""
+        if refused.region and refused.region != self._place.region:
+            self._place = self._place.of_region(refused.region)
+            return True
+        return refused.error.code == "remote.keys_expired" and await self._credentials.renew(keys)
+
+    async def _refusal(self, response: aiohttp.ClientResponse) -> Refusal:
+        headers = lower(response.headers)
+        try:
+            body = await _body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)
+        except DwError:
+            if response.status < 500:  # only the document tells what such a status means
+                raise
+            body = b""
+        refused = refusal(response.status, headers, body)
+        wanted = parse_number(headers.get("retry-after", "")) or 0
+        self._server.throttle.failed(refused.error, self._server.clock.monotonic(), wanted_seconds=wanted)
+        return refused
+
+    async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
+        """Reads a response. Raises an error that is embedded in a 200 response."""
+        document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
+        if len(document) > ANSWER_BYTES_MAX:
+            raise malformed(f"over {ANSWER_BYTES_MAX} bytes long")
+        within = refusal_within(document)
+        if within is not None:
+            self._server.throttle.failed(within, self._server.clock.monotonic())
+            raise within
+        return Answer(headers=lower(response.headers), document=document)
+
+
+async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
+    """Reads a body to its end, or until it is longer than `bytes_max`. Each PROGRESS_BYTES have `seconds`."""
+    body = bytearray()
+    try:
+        async with asyncio.timeout(seconds) as timeout:
+            while len(body) <= bytes_max and (piece := await response.content.readany()):
+                if len(body) % PROGRESS_BYTES + len(piece) >= PROGRESS_BYTES:
+                    timeout.reschedule(asyncio.get_running_loop().time() + seconds)
+                body += piece
+    except (aiohttp.ClientError, TimeoutError, OSError) as error:
+        raise translated(error) from error
+    finally:
+        response.close()  # a connection whose answer was complete is back in the pool already
+    return bytes(body)
+
+
+def _without_document(answer: Answer) -> Answer:
+    if answer.document.strip():
+        raise malformed("a page in place of a confirmation")
+    return answer

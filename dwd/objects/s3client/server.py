@@ -1,0 +1,166 @@
+"""One S3 server over HTTP: connections that are kept, exceptions that become errors.
+
+Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and mend paths: all three
+are turned off.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncIterator, Callable, Mapping
+from types import SimpleNamespace, TracebackType
+from typing import Self
+
+import aiohttp
+from yarl import URL
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import DwError, PermissionDenied, Unavailable
+from dwd.base.units import KIB
+from dwd.base.version import VERSION
+from dwd.net.http.egress import PRIVATE, AddressRefused, EgressPolicy
+from dwd.net.http.tls import client_context
+from dwd.objects.s3client.core.requests import SignedRequest
+from dwd.objects.s3client.core.retry_policy import AdaptiveThrottle
+from dwd.runtime.files import Buffer
+
+CONNECTIONS_MAX = 64
+CONNECT_SECONDS = 10.0
+SILENCE_SECONDS_MAX = 60.0
+"""The time for each phase of a call: the head of the answer, or PROGRESS_BYTES of a body."""
+QUEUE_PHASES = 60
+"""A call waits so many phases for a free connection, since long transfers may hold them all."""
+PROGRESS_BYTES = 64 * KIB
+HEADER_BYTES_MAX = 64 * KIB
+READ_BUFFER_BYTES = 256 * KIB
+REACH = EgressPolicy(networks=PRIVATE)
+"""Admins name the servers, and most of those stand in private networks."""
+
+
+class Server:
+    """Shared by the clients of all buckets there. Made on the event loop, to be closed."""
+
+    def __init__(self, *, clock: Clock, rng: Rng, authority: ssl.SSLContext | None = None) -> None:
+        """`authority`: whose certificates are believed, where those of the system are not enough."""
+        self.clock = clock
+        self.rng = rng
+        self.phase_seconds = SILENCE_SECONDS_MAX
+        self.throttle = AdaptiveThrottle(rng)
+        queue = aiohttp.TraceConfig()
+        queue.on_connection_queued_start.append(_queued)
+        queue.on_connection_queued_end.append(_dequeued)
+        self._session = aiohttp.ClientSession(
+            trace_configs=[queue],
+            connector=aiohttp.TCPConnector(
+                limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=_open_socket
+            ),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            timeout=aiohttp.ClientTimeout(
+                total=None, sock_connect=CONNECT_SECONDS, connect=None, sock_read=SILENCE_SECONDS_MAX
+            ),
+            auto_decompress=False,
+            skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
+            headers={"User-Agent": f"dwd/{VERSION}", "Accept-Encoding": "identity"},
+            read_bufsize=READ_BUFFER_BYTES,
+            max_line_size=HEADER_BYTES_MAX,
+            max_field_size=HEADER_BYTES_MAX,
+        )
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close()
+
+    async def close(self) -> None:
+        await self._session.close()
+
+    async def breathe(self) -> None:
+        """Wait as long as the server wants to be left alone."""
+        seconds = self.throttle.wait_seconds(self.clock.monotonic())
+        if seconds:
+            await asyncio.sleep(seconds)
+
+    async def exchange(
+        self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
+    ) -> aiohttp.ClientResponse:
+        """The head of the answer, whatever its status; to be closed, or read to its end. Raises as `translated`."""
+        timeout, waiting = asyncio.timeout(self.phase_seconds), True
+
+        def restart(phases: int | None) -> None:
+            if waiting and not timeout.expired():  # the body may still be sent after an early answer
+                timeout.reschedule(asyncio.get_running_loop().time() + phases * self.phase_seconds if phases else None)
+
+        try:
+            async with timeout:
+                return await self._session.request(
+                    request.method,
+                    URL(request.url, encoded=True),
+                    headers=request.headers,
+                    data=_timed(body, restart) if body is not None else request.document or None,
+                    allow_redirects=False,
+                    trace_request_ctx={"restart": restart},
+                )
+        except (aiohttp.ClientError, TimeoutError, OSError) as error:
+            raise translated(error) from error
+        finally:
+            waiting = False
+
+
+async def _queued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+    context.trace_request_ctx["restart"](QUEUE_PHASES)
+
+
+async def _dequeued(_session: aiohttp.ClientSession, context: SimpleNamespace, _event: object) -> None:
+    context.trace_request_ctx["restart"](1)
+
+
+async def _timed(body: AsyncIterator[Buffer], restart: Callable[[int | None], None]) -> AsyncIterator[Buffer]:
+    """Gives the server a new deadline for each piece. The time in which the body makes its bytes does not count."""
+    try:
+        restart(None)
+        async for chunk in body:
+            for at in range(0, len(chunk), PROGRESS_BYTES):
+                restart(1)
+                yield memoryview(chunk)[at : at + PROGRESS_BYTES]
+            restart(None)
+    finally:
+        restart(1)
+
+
+def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    """A closed transport keeps its socket until all bytes are sent, so the kernel must end one that nobody reads."""
+    opened = REACH.open_socket(address)
+    if hasattr(socket, "TCP_USER_TIMEOUT"):
+        opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2_000 * SILENCE_SECONDS_MAX))
+    return opened
+
+
+def translated(error: Exception) -> DwError:
+    """What a failure of the connection means: Unavailable, but for refused certificates and addresses."""
+    if isinstance(error, aiohttp.ClientConnectorCertificateError | aiohttp.ClientConnectorSSLError):
+        return DwError(
+            "remote.certificate",
+            f"the server's certificate is not believed: {error}",
+            hint="give the authority that signed it: `dwctl remote add --ca FILE`",
+        )
+    if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, AddressRefused):
+        return PermissionDenied(
+            "outgoing.address_refused",
+            str(error.os_error.strerror),
+            hint="link-local addresses and the metadata services of clouds are never called",
+        )
+    if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
+        return Unavailable("remote.unreachable", f"the server cannot be reached: {error}")
+    if isinstance(error, TimeoutError):
+        return Unavailable("remote.timeout", f"the server was silent or too slow for {SILENCE_SECONDS_MAX:.0f} s")
+    return Unavailable("remote.cut_off", f"the connection broke: {str(error) or type(error).__name__}")
+
+
+def lower(headers: Mapping[str, str]) -> dict[str, str]:
+    """Headers of an answer by lower-case name."""
+    return {name.lower(): value for name, value in headers.items()}

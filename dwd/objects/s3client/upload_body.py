@@ -1,0 +1,80 @@
+"""Streams an upload's body: counts and hashes it, and keeps its errors apart from those of the connection."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.objects.core.etags import is_digest
+from dwd.objects.s3client.core.answers import malformed
+from dwd.objects.s3client.ports import KnowsMd5
+from dwd.objects.upload_port import Body
+from dwd.runtime.files import Buffer
+
+
+class SentBody:
+    """One pass over a body. Raises InvalidArgument where it does not say how long it is."""
+
+    def __init__(self, body: Body) -> None:
+        if body.length is None:
+            raise InvalidArgument("remote.length_needed", "an S3 server wants to know how many bytes will come")
+        self.length = body.length
+        self.failure: Exception | None = None
+        """What the body raised: the connection only says that sending failed."""
+        self._body = body
+        self._sent = 0
+        self._md5 = b""
+        self._pieces: list[Buffer] | None = None
+
+    async def digest(self) -> bytes:
+        """Returns the MD5, which must be called for before `chunks`. Raises as `chunks` does."""
+        if isinstance(self._body, KnowsMd5):
+            self._md5 = await self._body.md5()
+            return self._md5
+        md5, pieces = hashlib.md5(usedforsecurity=False), []
+        async for piece in self.chunks():
+            md5.update(piece)
+            pieces.append(piece)
+            await asyncio.sleep(0)
+        self._md5, self._pieces, self._sent = md5.digest(), pieces, 0
+        return self._md5
+
+    async def chunks(self) -> AsyncIterator[Buffer]:
+        """Yields the body, but holds the last chunk back until it is verified, since the last byte makes a server store
+        the object. Raises what the body raises, and Corrupt if its length is not as declared.
+        """
+        held: Buffer = b""
+        try:
+            async with aclosing(self._body.chunks() if self._pieces is None else _replay(self._pieces)) as chunks:
+                async for chunk in chunks:
+                    self._sent += len(chunk)
+                    if self._sent > self.length:
+                        break
+                    if held:
+                        yield held
+                    held = chunk
+            self._check_length()
+            yield held
+        except Exception as error:
+            self.failure = error
+            raise
+
+    def _check_length(self) -> None:
+        if self._sent != self.length:
+            raise Corrupt("remote.body_length", f"a body of {self.length} bytes had {self._sent}")
+
+    def check(self, etag: str, *, is_md5: bool) -> None:
+        """Raises Corrupt unless the server confirms these bytes."""
+        if not etag or self._sent != self.length:
+            raise malformed("an upload that is confirmed without an ETag, or before it was sent")
+        if is_md5 and is_digest(etag) and etag != self._md5.hex():
+            raise Corrupt("remote.bad_digest", "the server stored other bytes than were sent", hint="try again")
+
+
+async def _replay(pieces: list[Buffer]) -> AsyncGenerator[Buffer, None]:
+    for piece in pieces:
+        yield piece
+        await asyncio.sleep(0)

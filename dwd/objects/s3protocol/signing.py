@@ -1,0 +1,88 @@
+"""The arithmetic of AWS Signature Version 4, which whoever signs and whoever verifies do alike.
+
+Invariants: nothing here ever puts a secret, a signing key or a signature into an error.
+Source: AWS "Signature Version 4 signing process"; for S3 the path is encoded once and never normalised.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+from collections.abc import Iterable
+from functools import lru_cache
+
+from dwd.base.errors import InvalidArgument
+from dwd.objects.s3protocol.encoding import encode
+
+ALGORITHM = "AWS4-HMAC-SHA256"
+UNSIGNED_PAYLOAD = "UNSIGNED-PAYLOAD"
+_BLOCK_BYTES = hashlib.sha256().block_size
+
+
+class SigningKeys:
+    """Derived keys, kept: four HMACs saved per request. Bounded; the oldest goes first."""
+
+    def __init__(self, *, entries_max: int = 1_024) -> None:
+        self._entries_max = entries_max
+        self._keys: dict[tuple[str, str, str], bytes] = {}
+
+    def key(self, secret: str, date: str, region: str) -> bytes:
+        found = self._keys.get((secret, date, region))
+        if found is None:
+            found = signing_key(secret, date, region)
+            if len(self._keys) >= self._entries_max:
+                del self._keys[next(iter(self._keys))]
+            self._keys[secret, date, region] = found
+        return found
+
+
+def signing_key(secret: str, date: str, region: str) -> bytes:
+    """HMAC chain over date, region, service and terminator."""
+    key = hmac.digest(b"AWS4" + secret.encode(), date.encode(), "sha256")
+    key = hmac.digest(key, region.encode(), "sha256")
+    key = hmac.digest(key, b"s3", "sha256")
+    return hmac.digest(key, b"aws4_request", "sha256")
+
+
+def scope_of(date: str, region: str) -> str:
+    """The credential scope: `date` is YYYYMMDD."""
+    return f"{date}/{region}/s3/aws4_request"
+
+
+def canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
+    """Encoded pairs sorted by encoded name, then value."""
+    return "&".join(f"{name}={value}" for name, value in sorted((encode(name), encode(value)) for name, value in pairs))
+
+
+def string_to_sign(canonical_request: str, *, stamp: str, scope: str) -> str:
+    """`stamp` is YYYYMMDDTHHMMSSZ."""
+    digest = hashlib.sha256(canonical_request.encode("utf-8", "surrogateescape")).hexdigest()
+    return f"{ALGORITHM}\n{stamp}\n{scope}\n{digest}"
+
+
+def signature(key: bytes, text: str) -> str:
+    """Of a string to sign, in hex."""
+    begun_inner, begun_outer = _begun(key)
+    inner, outer = begun_inner.copy(), begun_outer.copy()
+    inner.update(text.encode("utf-8", "surrogateescape"))
+    outer.update(inner.digest())
+    return outer.hexdigest()
+
+
+@lru_cache(maxsize=1_024)
+def _begun(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
+    """Returns both hashes of an HMAC after their padded keys. OpenSSL takes longer to begin one than to compute it.
+
+    Source: RFC 2104 sections 2 and 4.
+    """
+    block = (key if len(key) <= _BLOCK_BYTES else hashlib.sha256(key).digest()).ljust(_BLOCK_BYTES, b"\0")
+    return hashlib.sha256(bytes(byte ^ 0x36 for byte in block)), hashlib.sha256(bytes(byte ^ 0x5C for byte in block))
+
+
+def version_2_refusal() -> InvalidArgument:
+    """The first two sentences are those of AWS. Some clients know them, and sign again with version 4."""
+    return InvalidArgument(
+        "s3.invalid_request",
+        f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "
+        "For boto3 and aws-cli, set signature_version to s3v4.",
+    )

@@ -1,0 +1,150 @@
+"""Reading S3 documents of strangers: no DTD, no entities, no network; depth, size and markup bounded.
+
+A document is read in slices, as work in pieces, and everything is counted before or while it is parsed: a document that
+is too large never becomes a tree.
+
+Invariants: a document with a DOCTYPE is refused before anything in it is expanded; namespaces are optional and
+ignored, as AWS does; the parser gets the same UTF-8 that was checked, so no DOCTYPE hides in another encoding.
+Hazard: libxml2 parses a start tag whole, with however many attributes it has. "<" can stand in no tag, so the bytes
+between two of them bound it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from lxml import etree
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.units import KIB
+from dwd.base.work import Work
+from dwd.objects.s3protocol.xml_spelling import ROOT_ALIASES, TYPED, as_utf8, canonical_value
+
+DEPTH_MAX = 8
+ELEMENTS_MAX = 100_000
+RUN_BYTES_MAX = 16 * KIB
+"""Between two "<": a tag with its attributes and the text behind it. A key of 1,024 characters needs 10 KiB at most."""
+SLICE_BYTES = 4 * KIB
+"""What is parsed in one piece: a thousand elements at most."""
+_PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
+"""Matches up to the root unless a DOCTYPE comes first. Anywhere else a DOCTYPE is not well-formed."""
+
+
+@dataclass(slots=True)
+class Element:
+    """`name` has no namespace; `text` is what stands before the first child."""
+
+    name: str
+    text: str = ""
+    children: Sequence[Element] = ()
+
+
+def parse_document(data: bytes, root: str = "") -> Work[Element]:
+    """The root element, called `root` where one is wanted. Raises InvalidArgument s3.malformed_xml."""
+    tree: Any = _Tree(root)  # lxml's own type for it asks for methods that are optional
+    parser = etree.XMLParser(
+        target=tree,
+        encoding="utf-8",
+        resolve_entities=False,
+        no_network=True,
+        load_dtd=False,
+        dtd_validation=False,
+        huge_tree=False,
+    )
+    run = 0
+    try:
+        data = as_utf8(data).lstrip()
+        if not _PROLOG.match(data, 0, RUN_BYTES_MAX):
+            raise malformed("no root element at the start, or a DOCTYPE before it")
+        for at in range(0, len(data), SLICE_BYTES):
+            part = data[at : at + SLICE_BYTES]
+            head, *behind = part.split(b"<")
+            run += len(head)
+            if behind:
+                run = max(run, len(max(behind, key=len)))
+            if run > RUN_BYTES_MAX:
+                raise malformed("a tag or a text is too long")
+            if behind:
+                run = len(behind[-1])
+            parser.feed(part)
+            if at + SLICE_BYTES < len(data):
+                yield
+        found: Element = parser.close()
+    except (etree.XMLSyntaxError, ValueError, LookupError):
+        raise malformed("not well-formed") from None
+    return found
+
+
+def text_of(element: Element, child: str) -> str | None:
+    """The text of the first child of that name."""
+    for one in element.children:
+        if one.name == child:
+            return one.text
+    return None
+
+
+def texts_of(element: Element) -> dict[str, str]:
+    """The texts of all children by name; of several children of one name the first counts."""
+    return {one.name: one.text for one in reversed(element.children)}
+
+
+def children(element: Element, name: str) -> list[Element]:
+    return [one for one in element.children if one.name == name]
+
+
+def malformed(why: str) -> InvalidArgument:
+    return InvalidArgument(
+        "s3.malformed_xml",
+        "The XML you provided was not well-formed or did not validate against our published schema",
+        why=why,
+        field="body",
+        rule="xml",
+        allowed=f"the XML of this operation, without DOCTYPE, at most {DEPTH_MAX} deep and {ELEMENTS_MAX:,} elements",
+    )
+
+
+class _Tree:
+    """What lxml's parser calls while it reads: builds elements and counts them."""
+
+    def __init__(self, root: str) -> None:
+        self._found: Element | None = None
+        self._root = root
+        self._open: list[tuple[Element, list[Element]]] = []
+        self._count = 0
+
+    def start(self, tag: str, attributes: object) -> None:
+        del attributes
+        self._count += 1
+        element = Element(tag.rpartition("}")[2])
+        if self._open:
+            self._open[-1][1].append(element)
+        elif self._root and self._root not in {element.name, ROOT_ALIASES.get(element.name)}:
+            raise malformed(f"the root must be {self._root}")
+        self._open.append((element, []))
+        if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
+            raise malformed("too deep or too long")
+
+    def data(self, text: str) -> None:
+        element, inside = self._open[-1]
+        if not inside:
+            element.text += text
+            if len(element.text) > RUN_BYTES_MAX:
+                raise malformed("a text is too long")
+
+    def end(self, tag: str) -> None:
+        del tag
+        element, inside = self._open.pop()
+        element.children = inside
+        if element.name in TYPED:
+            element.text = canonical_value(element.name, element.text)
+        if not self._open:
+            self._found = element
+
+    def close(self) -> Element:
+        """The root. Raises InvalidArgument where there is none."""
+        if self._found is None:
+            raise malformed("not well-formed")
+        return self._found

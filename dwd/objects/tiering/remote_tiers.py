@@ -1,0 +1,231 @@
+"""Remote tiers on registered S3 servers. Each block is one encrypted object there, named PREFIX/CLUSTER/BLOCK.
+
+Blocks are always encrypted, in the records of `dwd.objects.core.records`, with a key derived from the bucket's key and
+the block id. So a range read decrypts only its records, tampering is detected, and the remote learns only lengths. A
+block gets a new id each time it is stored, so no key is used twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from itertools import chain
+
+import structlog
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
+from dwd.base.clock import Clock
+from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
+from dwd.base.ids import BlockId, ClusterId
+from dwd.blocks.placement.core.remote_tiers import RemoteTier, parse_remote_tier
+from dwd.blocks.remote_tiers import AWAY, LOST
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow
+from dwd.objects.at_rest import ObjectKeys
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.core.records import RecordSeal
+from dwd.objects.deleted_keys import DeletedKeys
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.transfer.lookup import first_page
+from dwd.objects.transfer.remotes import Remotes
+from dwd.runtime.files import Buffer
+
+CALL_SECONDS_MAX = 20.0
+"""Clients learn that the remote is down before they time out, and work behind a write or deletion goes on."""
+LIST_SECONDS_MAX = 60.0
+REST_SECONDS_MIN = 15.0
+REST_SECONDS_MAX = 600.0
+"""The longest back-off from writes and deletions after a tier has failed. It doubles up to this."""
+CHECKED = "check"
+"""The name of the object that tests whether a tier is usable."""
+_GONE = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
+"""The errors of a server that has lost all or part of a block."""
+_log = structlog.get_logger("dwd.transfer")
+
+
+class RemoteTiers:
+    """Implements `dwd.blocks.remote_tiers.TierStore`. Each node has one."""
+
+    def __init__(
+        self, *, remotes: Remotes, meta: MetaClient, keys: ObjectKeys, cluster: ClusterId, clock: Clock
+    ) -> None:
+        self._remotes, self._meta, self._keys, self._cluster, self._clock = remotes, meta, keys, cluster, clock
+        self._deleted_keys = DeletedKeys(meta, clock, keys.keyring)
+        self._known: dict[str, RemoteTier] = {}
+        """By scheme, which never changes its meaning."""
+        self.resting: dict[str, tuple[float, float]] = {}
+        """By scheme: until when (monotonic seconds), and for how long that was."""
+
+    async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
+        """Encrypts a block and stores it in its tier."""
+        depot = self.find(stored.profile)
+        if self._rests(stored.profile):
+            raise Unavailable(AWAY, f"remote {depot.remote} failed lately, and is left alone for a while")
+        # This node's copy of control may still have the key of an earlier bucket of that name. Whoever stores a block
+        # again read its row before: if the bucket is a later one by now, the row is gone, and never names this block.
+        bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
+        sealed = await asyncio.to_thread(self._seal(stored, owner, bucket).seal, [data])
+        async with self._changing(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
+            await self._put(await self._bucket(depot), self.key(depot, stored.block.hex()), sealed)
+
+    async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
+        """Reads and decrypts a range of a block."""
+        deleted = self._deleted_keys.rows(owner.bucket)  # a backup also reads the blocks of deleted buckets
+        depot = self.find(stored.profile)
+        seal = self._seal(stored, owner, self._meta.view.bucket(owner.bucket) or next(deleted, None))
+        first, last = seal.span(offset, offset + length)
+        wanted = ByteRange(start=first, end=last)
+        try:
+            async with self._asking(depot, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
+                sealed = await self._sealed(depot, stored, wanted)
+        except Unavailable as error:
+            _log.warning("a block in a depot cannot be read", depot=str(depot), error=error.message)
+            raise Unavailable(
+                AWAY, f"Remote {depot.remote}, which keeps these bytes, is away. Please try again."
+            ) from error
+        for one in chain((seal,), (self._seal(stored, owner, row) for row in deleted)):
+            with suppress(Corrupt):
+                plain = one.open(sealed, offset, offset + length)
+                if length != stored.length or crc32c(plain) == stored.crc32c:
+                    return plain
+        raise _lost(depot, stored, "it was changed there")
+
+    async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
+        """Deletes blocks from their tiers."""
+        gone: set[BlockId] = set()
+        for scheme in sorted({stored.profile for stored in blocks}):
+            there = {stored.block.hex(): stored.block for stored in blocks if stored.profile == scheme}
+            if self._rests(scheme):
+                continue
+            try:
+                left = await self.remove(scheme, tuple(there))
+            except DwError as error:
+                _log.warning("blocks given up stay in their depot for now", depot=scheme, error=error.message)
+            else:
+                gone.update(block for name, block in there.items() if name not in left)
+        return frozenset(gone)
+
+    async def remove(self, scheme: str, names: Sequence[str]) -> frozenset[str]:
+        """Deletes up to 1,000 objects from the tier, and returns those that remain. Raises Unavailable AWAY."""
+        depot = self.find(scheme)
+        keys = {self.key(depot, name): name for name in names}
+        objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
+        async with self._changing(depot, self._clock.monotonic() + CALL_SECONDS_MAX):
+            try:
+                left = await (await self._bucket(depot)).delete(objects)
+            except NotFound as error:
+                if error.code != "remote.no_such_bucket":
+                    raise
+                return frozenset()
+        return frozenset(keys[one.key] for one in left)
+
+    async def names(self, scheme: str, after: str) -> tuple[str, ...]:
+        """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY."""
+        depot = self.find(scheme)
+        prefix = self.key(depot, "")
+        async with self._asking(depot, self._clock.monotonic() + LIST_SECONDS_MAX):
+            page = await first_page(await self._bucket(depot), prefix=prefix, after=prefix + after if after else "")
+        return tuple(one.key.removeprefix(prefix) for one in page)
+
+    async def check(self, depot: RemoteTier, *, deadline: float) -> None:
+        """Raises unless blocks can be stored, read and deleted in the tier."""
+        bucket, key = await self._bucket(depot), self.key(depot, CHECKED)
+        try:
+            async with asyncio.timeout(deadline - self._clock.monotonic()):
+                await self._put(bucket, key, self._cluster.encode())
+                _ = await _content(bucket, key, ByteRange(start=0, end=1))
+                left = await bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
+                await self._remotes.probe(depot.remote, depot.bucket, self.key(depot, ""))
+        except TimeoutError:
+            raise Unavailable(AWAY, f"remote {depot.remote} does not answer in time") from None
+        if left:
+            raise Unavailable(AWAY, f"{depot}: the server does not delete: {left[0].why}")
+
+    def find(self, scheme: str) -> RemoteTier:
+        """Raises Unavailable AWAY while this node does not know it."""
+        depot = self._known.get(scheme)
+        if depot is None:
+            text = self._meta.view.topology().setting(scheme)
+            if not text:
+                raise Unavailable(AWAY, f"this node has yet to hear where {scheme} is")
+            depot = self._known[scheme] = parse_remote_tier(text)
+        return depot
+
+    def key(self, depot: RemoteTier, name: str) -> str:
+        """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
+        return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
+
+    async def _bucket(self, depot: RemoteTier) -> RemoteBucket:
+        return await self._remotes.bucket(depot.remote, depot.bucket)
+
+    async def _sealed(self, depot: RemoteTier, stored: StoredBlock, wanted: ByteRange) -> bytearray:
+        """Reads a range of the encrypted block. Raises Corrupt LOST."""
+        try:
+            return await _content(await self._bucket(depot), self.key(depot, stored.block.hex()), wanted)
+        except DwError as error:
+            if error.code not in _GONE:
+                raise
+            raise _lost(depot, stored, error.message) from error
+
+    async def _put(self, bucket: RemoteBucket, key: str, data: Buffer) -> None:
+        """Raises Corrupt where the server has other bytes."""
+        etag = await bucket.put(key, GivenBody(data))
+        if etag == (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).hexdigest():
+            return
+        if await _content(bucket, key, ByteRange(start=0, end=len(data))) != data:
+            raise Corrupt("remote.bad_digest", "the server stored other bytes than were sent", hint="try again")
+
+    def _seal(self, stored: StoredBlock, owner: Owner, row: BucketRow | None) -> RecordSeal:
+        if row is None:
+            raise Unavailable(AWAY, f"this node does not know bucket {owner.bucket}, which has the key to its blocks")
+        cipher = self._keys.bucket(row).block_cipher(stored.block)
+        return RecordSeal(cipher=cipher, packing=0, position=0, plain_length=stored.length, length=stored.length)
+
+    def _rests(self, scheme: str) -> bool:
+        return self._clock.monotonic() < self.resting.get(scheme, (0.0, 0.0))[0]
+
+    @asynccontextmanager
+    async def _changing(self, depot: RemoteTier, deadline: float) -> AsyncIterator[None]:
+        """Works like `_asking`, and backs off from the tier after a failure."""
+        _, rested = self.resting.get(depot.scheme, (0.0, 0.0))
+        try:
+            async with self._asking(depot, deadline):
+                yield
+        except Unavailable:
+            seconds = min(REST_SECONDS_MAX, max(REST_SECONDS_MIN, 2 * rested))
+            self.resting[depot.scheme] = (self._clock.monotonic() + seconds, seconds)
+            raise
+        self.resting.pop(depot.scheme, None)
+
+    @asynccontextmanager
+    async def _asking(self, depot: RemoteTier, deadline: float) -> AsyncIterator[None]:
+        """Makes every error of the remote retryable, except for a lost block."""
+        try:
+            async with asyncio.timeout(deadline - self._clock.monotonic()):
+                yield
+        except (DwError, TimeoutError) as error:
+            if isinstance(error, DwError) and error.code == LOST:
+                raise
+            reason = error.message if isinstance(error, DwError) else "it does not answer in time"
+            raise Unavailable(AWAY, f"remote {depot.remote} cannot be used now: {reason}") from error
+
+
+async def _content(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearray:
+    reader = await bucket.open(key, wanted=wanted)
+    if reader.info.size < wanted.end:
+        await reader.close()
+        raise Corrupt("remote.damaged", f"{key!r} is shorter than it was")
+    data = bytearray()
+    async for piece in reader.chunks():
+        data += piece
+    return data
+
+
+def _lost(depot: RemoteTier, stored: StoredBlock, why: str) -> Corrupt:
+    _log.error("a block in a depot is lost", depot=str(depot), block=stored.block.hex(), reason=why)
+    return Corrupt(LOST, f"remote {depot.remote} no longer has block {stored.block.hex()} as it was stored: {why}")

@@ -1,0 +1,196 @@
+"""Copies one object from bucket to bucket, and proves the copy before anybody can see it.
+
+    etag is an MD5, or there is a checksum     the bytes are held to it while they pass
+    made of parts of one size                  copied in the same parts: the copy has the same etag, or is not completed
+    neither                                    copied in parts, read once more, and completed if both times were alike
+
+Invariants: what the target has is replaced only while it is what was looked at, so a copy that comes late changes
+nothing. Uploads under way stand in `uploads`, so that another runner goes on with them or gives them up.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import aclosing, asynccontextmanager
+
+from dwd.base.errors import Conflict, Corrupt, NotFound
+from dwd.base.units import GIB
+from dwd.objects.core.etags import composite_etag, is_digest
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
+from dwd.objects.transfer.core.comparison import copied_headers
+from dwd.objects.transfer.core.open_upload import OpenUpload
+from dwd.objects.transfer.core.part_sizes import cut, etag_part_count, fits_part_count, own_part_bytes
+from dwd.objects.values import Checksum, CompletedPart, Precondition
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.files import Buffer
+
+PUT_BYTES_MAX = 5 * GIB
+PARTS_AT_ONCE = 3
+
+
+class Passing:
+    """A body whose bytes are told as they pass. Implements `KnowsMd5`; `reread` reads the bytes for their MD5."""
+
+    def __init__(
+        self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]], reread: Callable[[], Awaitable[bytes]]
+    ) -> None:
+        self._reread = reread
+        self.length = reader.length
+        self._reader = reader
+        self._passing = passing
+
+    async def md5(self) -> bytes:
+        info = self._reader.info
+        if self.length == info.size and info.etag_is_digest and is_digest(info.etag):
+            return bytes.fromhex(info.etag)
+        return await self._reread()
+
+    def checksum(self) -> Checksum | None:
+        return self._reader.checksum()
+
+    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        async with aclosing(self._reader.chunks()) as chunks:
+            async for chunk in chunks:
+                yield chunk
+                await self._passing(len(chunk))
+
+
+class Copier:
+    """From one bucket to another. `passing` is awaited with the number of bytes that just passed: it may rest."""
+
+    def __init__(
+        self,
+        source: RemoteBucket,
+        target: RemoteBucket,
+        *,
+        passing: Callable[[int], Awaitable[None]],
+        uploads: dict[str, OpenUpload],
+    ) -> None:
+        self._source = source
+        self._target = target
+        self._passing = passing
+        self._uploads = uploads
+
+    async def copy(self, wanted: RemoteObject, there: RemoteObject | None) -> None:
+        """`there` is what the target has in its place. Raises Conflict remote.changed when either is another by now,
+        Conflict remote.archived, Corrupt, and what the buckets raise.
+        """
+        precondition = Precondition(if_none_match=("*",)) if there is None else Precondition(if_match=(there.etag,))
+        parts = etag_part_count(wanted.etag)
+        if not wanted.size or (not parts and wanted.size <= PUT_BYTES_MAX):
+            if await self._at_once(wanted, precondition):
+                return
+        elif parts:
+            part_bytes = await self._source.first_part_bytes(wanted.key, etag=wanted.etag)
+            if fits_part_count(wanted.size, part_bytes, parts) and await self._in_parts(
+                wanted, part_bytes, precondition, keeps_etag=True
+            ):
+                return
+        _ = await self._in_parts(wanted, own_part_bytes(wanted.size), precondition, keeps_etag=False)
+
+    async def give_up(self) -> None:
+        """Abort what was begun and not completed."""
+        for begun in list(self._uploads.values()):
+            await self._target.abort_upload(begun.key, begun.upload)
+            del self._uploads[begun.key]
+
+    async def _at_once(self, wanted: RemoteObject, precondition: Precondition) -> bool:
+        """False: the server gives nothing to hold the bytes to."""
+        async with self._opened(wanted, None) as reader:
+            if wanted.size and not reader.verifies:
+                return False
+            headers = copied_headers(reader.info, modified_unix_ms=wanted.modified_unix_ms)
+            body = Passing(reader, self._passing, lambda: self._md5(wanted, None, counted=False))
+            _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
+        return True
+
+    @asynccontextmanager
+    async def _opened(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
+        """Opens the listed state of an object, and frees its connection also when the target never reads it."""
+        reader = await self._source.open(wanted.key, etag=wanted.etag, wanted=span)
+        try:
+            if reader.info.size != wanted.size:
+                raise Conflict("remote.changed", f"it is listed with {wanted.size} bytes, but has {reader.info.size}")
+            yield reader
+        finally:
+            await reader.close()
+
+    async def _md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
+        """Reads bytes of the source for their digest. `counted` says whether they count against the rate."""
+        digest = hashlib.md5(usedforsecurity=False)
+        async with self._opened(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
+            async for chunk in chunks:
+                digest.update(chunk)
+                await self._passing(len(chunk) if counted else 0)
+        return digest.digest()
+
+    async def _in_parts(
+        self, wanted: RemoteObject, part_bytes: int, precondition: Precondition, *, keeps_etag: bool
+    ) -> bool:
+        """False: the copy would not have the source's etag, and was given up."""
+        upload, parts = await self._begin(wanted, part_bytes)
+        spans = cut(wanted.size, part_bytes)
+
+        async def one(number: int) -> None:
+            span = spans[number - 1]
+            async with self._opened(wanted, span) as reader:
+                body = Passing(reader, self._passing, lambda: self._md5(wanted, span, counted=False))
+                parts[number] = await self._target.put_part(wanted.key, upload, number, body)
+
+        numbers = range(1, len(spans) + 1)
+        await for_each_concurrent((number for number in numbers if number not in parts), one, at_once=PARTS_AT_ONCE)
+        made = [parts[number] for number in numbers]
+        if not keeps_etag:
+            await self._read_again(wanted, spans, made)
+        elif composite_etag([part.etag for part in made]) != wanted.etag:
+            await self._abort(wanted.key, upload)
+            return False
+        etag = await self._target.complete_upload(wanted.key, upload, made, precondition=precondition)
+        del self._uploads[wanted.key]
+        if isinstance(self._target, MayDropTags):
+            found = await self._source.find(wanted.key)
+            if found is not None and found.headers.tags:
+                await self._target.ensure_tags(wanted.key, found.headers.tags, etag=etag)
+        return True
+
+    async def _begin(self, wanted: RemoteObject, part_bytes: int) -> tuple[str, dict[int, CompletedPart]]:
+        """The upload to go on with, and what it has already."""
+        known = self._uploads.get(wanted.key)
+        if known is not None and (known.etag, known.part_bytes) == (wanted.etag, part_bytes):
+            try:
+                return known.upload, {p.number: p for p in await self._target.parts(wanted.key, known.upload)}
+            except NotFound:
+                known = None
+        if known is not None:
+            await self._abort(wanted.key, known.upload)
+        found = await self._source.find(wanted.key)
+        if found is None:
+            raise NotFound("remote.no_such_key", f"{wanted.key!r} was deleted")
+        headers = copied_headers(found, modified_unix_ms=wanted.modified_unix_ms)
+        upload = await self._target.begin_upload(wanted.key, headers=headers)
+        self._uploads[wanted.key] = OpenUpload(key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes)
+        return upload, {}
+
+    async def _abort(self, key: str, upload: str) -> None:
+        await self._target.abort_upload(key, upload)
+        _ = self._uploads.pop(key, None)
+
+    async def _read_again(
+        self, wanted: RemoteObject, spans: Sequence[ByteRange], made: Sequence[CompletedPart]
+    ) -> None:
+        """Raises Corrupt when a part is not what the source gives now."""
+
+        async def one(pair: tuple[ByteRange, CompletedPart]) -> None:
+            span, part = pair
+            if not is_digest(part.etag):
+                return  # nothing to compare with: the target encrypts with a key of its own
+            if (await self._md5(wanted, span, counted=True)).hex() != part.etag:
+                raise Corrupt("transfer.read_twice", f"{wanted.key!r} was read twice, and was not the same")
+
+        try:
+            await for_each_concurrent(zip(spans, made, strict=True), one, at_once=PARTS_AT_ONCE)
+        except Corrupt:
+            await self._abort(wanted.key, self._uploads[wanted.key].upload)
+            raise

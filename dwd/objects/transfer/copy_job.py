@@ -1,0 +1,125 @@
+"""The job `bucket.copy` copies objects between two locations in this cluster, in the same way as an import.
+
+A location is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the key `TO_PREFIX + rest`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.quantities import parse_bytes
+from dwd.base.units import format_bytes
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
+from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.core.progress import decode
+from dwd.objects.transfer.import_job import COPY, COUNT, prove
+from dwd.objects.transfer.size_estimate import count_all, count_some
+from dwd.objects.transfer.sweep import Sweep
+
+ARGUMENTS = frozenset({"from", "to", "rate"})
+OBJECTS_AT_ONCE = 32
+"""More than an import takes: no other server has to bear them, and small objects share their commits."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Location:
+    bucket: str
+    prefix: str
+
+    def __str__(self) -> str:
+        return f"{self.bucket}/{self.prefix}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopySpec:
+    source: Location
+    target: Location
+    rate: int
+    """Bytes a second, or 0 for no limit."""
+
+
+class CopyKind:
+    """Implements `JobKind`."""
+
+    name = "bucket.copy"
+
+    def __init__(self, places: BucketOpener) -> None:
+        self._places = places
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        spec = read_copy(arguments)
+        _ = await self._places.own(spec.target.bucket)
+        found = await count_some(await self._places.own(spec.source.bucket, spec.source.prefix), "")
+        return JobPlan(
+            steps=(COPY,) if found.whole else (COUNT, COPY),
+            lines=(
+                f"copy the current objects of {spec.source} to {spec.target}",
+                "objects there that differ are replaced, and all others stay",
+                *((f"at most {format_bytes(spec.rate)} a second",) if spec.rate else ()),
+            ),
+            estimates=(str(found),),
+            total=found.bytes if found.whole else 0,
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        spec = read_copy(job.arguments)
+        if job.step_name == COUNT:
+            await count_all(job, await self._places.own(spec.source.bucket, spec.source.prefix), "")
+        else:
+            _ = await (await self._sweep(job, spec)).run()
+
+    async def verify(self, job: RunningJob) -> None:
+        """Raises Conflict when something could not be copied."""
+        spec = read_copy(job.arguments)
+        await prove(job, await self._sweep(job, spec), str(spec.target))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What was copied stays. The parts of unfinished objects go."""
+        if job.step_name == COUNT:
+            return
+        try:
+            sweep = await self._sweep(job, read_copy(job.arguments))
+        except NotFound:
+            return
+        await sweep.give_up()
+
+    async def _sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
+        return Sweep(
+            job,
+            await self._places.own(spec.source.bucket, spec.source.prefix),
+            await self._places.own(spec.target.bucket, spec.target.prefix),
+            decode(job.cursor),
+            replaces_newer=True,
+            rate=self._places.rate(spec.rate),
+            at_once=OBJECTS_AT_ONCE,
+        )
+
+
+def read_copy(arguments: Mapping[str, str]) -> CopySpec:
+    """Raises InvalidArgument."""
+    if not {"from", "to"} <= set(arguments) <= ARGUMENTS:
+        raise InvalidArgument(
+            "transfer.arguments",
+            "bucket.copy takes from, to and rate",
+            hint="write it like from=photos/2026/ to=archive/",
+        )
+    source, target = _place(arguments["from"]), _place(arguments["to"])
+    if str(source).startswith(str(target)) or str(target).startswith(str(source)):
+        raise InvalidArgument(
+            "transfer.overlap",
+            f"one of {source} and {target} lies inside the other, so copies would replace or join their sources",
+            hint="copy to another bucket, or to a prefix beside this one",
+        )
+    return CopySpec(source=source, target=target, rate=parse_bytes(arguments["rate"]) if "rate" in arguments else 0)
+
+
+def _place(text: str) -> Location:
+    bucket, _, prefix = text.partition("/")
+    BUCKET_NAME.check(bucket)
+    if prefix:
+        NEW_KEY.check(prefix)
+    return Location(bucket=bucket, prefix=prefix)

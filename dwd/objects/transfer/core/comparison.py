@@ -1,0 +1,95 @@
+"""Decides whether an object is the same in source and target.
+
+The etag identifies the bytes: their MD5 for a single put, else the MD5 of the parts' MD5s. A copy with the same part
+size has the same etag, unless a server computes it differently, as for objects encrypted with their own key. So every
+copy stores the source's etag in its metadata as SOURCE_ETAG, which also distinguishes copies from other writes.
+
+Tools that edit an object may keep its metadata. So SOURCE_ETAG is trusted only if the etags are not both MD5s of the
+bytes. A source etag that only looks like an MD5 is stored as a weak HTTP etag.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from enum import Enum
+
+from dwd.base.numbers import parse_number
+from dwd.objects.core.etags import is_digest
+from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
+
+MODIFIED = "mtime"
+"""When the source was written, in Unix seconds: the name that rclone and s3fs know."""
+USER_METADATA_BYTES_MAX = 2_048
+_WEAK = "W/"
+
+
+class SyncAction(Enum):
+    """What a sweep does with an object."""
+
+    SAME = "same"
+    MISSING = "missing"
+    DIFFERS = "differs"
+    ASK = "ask"
+    """The listings are inconclusive, so the copy needs a HEAD request."""
+
+
+def compare_listed(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
+    """Compares two listing entries."""
+    if copy is None:
+        return SyncAction.MISSING
+    if copy.size != source.size:
+        return SyncAction.DIFFERS
+    return SyncAction.SAME if copy.etag == source.etag else SyncAction.ASK
+
+
+def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
+    """Compares the source's listing entry with the HEAD response of the copy."""
+    found = compare_listed(source, copy)
+    if found is not SyncAction.ASK or copy is None:
+        return found
+    made_from = copy.headers.user.get(SOURCE_ETAG, "")
+    comparable = is_digest(made_from) and _has_digest(copy)
+    return SyncAction.SAME if made_from.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
+
+
+def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
+    """Returns whether the target object, given by its HEAD response, was written after the source.
+
+    A copy arrives late and by another clock, so it counts as being as old as its source. Tools that keep metadata may
+    have changed it since. If the etags are inconclusive, MODIFIED decides, which some of them set (s3fs).
+    """
+    made_from = there.headers.user.get(SOURCE_ETAG)
+    if made_from == there.etag:
+        return False
+    if made_from is None or (_has_digest(there) and not made_from.startswith(_WEAK)):
+        return there.modified_unix_ms >= source.modified_unix_ms
+    return _said_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
+
+
+def _has_digest(one: RemoteObject) -> bool:
+    """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
+    return one.etag_is_digest and is_digest(one.etag)
+
+
+def _said_ms(seconds: str) -> int:
+    """Returns 0 for an invalid time."""
+    whole, _, fraction = seconds.partition(".")
+    return 1_000 * (parse_number(whole) or 0) + (parse_number(fraction[:3].ljust(3, "0")) or 0)
+
+
+def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHeaders:
+    """Returns the source's headers, plus its etag and modification time. Additions that do not fit are left out, the
+    time first.
+    """
+    said = source.headers
+    user = dict(said.user)
+    misleads = is_digest(source.etag) and not source.etag_is_digest
+    ours = {SOURCE_ETAG: _WEAK + source.etag if misleads else source.etag}
+    if MODIFIED not in user:
+        ours[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"
+    for name, value in ours.items():
+        added = {**user, name: value}
+        if sum(len(n.encode()) + len(v.encode()) for n, v in added.items()) <= USER_METADATA_BYTES_MAX:
+            user = added
+    return replace(said, user=user, storage_class="", access="", lock=None, restored_until_ms=0)

@@ -1,0 +1,36 @@
+"""Chooses the part sizes of a multipart copy."""
+
+from __future__ import annotations
+
+from dwd.base.units import GIB, MIB
+from dwd.objects.core.ranges import ByteRange
+
+PARTS_MAX = 10_000
+PART_BYTES_MIN = 5 * MIB
+"""S3's limit for all parts but the last."""
+PART_BYTES_MAX = 5 * GIB
+OWN_PART_BYTES = 64 * MIB
+
+
+def etag_part_count(etag: str) -> int:
+    """Returns how many parts the object was uploaded in, or 0 for a single put."""
+    count = etag.partition("-")[2]
+    return int(count) if count.isdigit() else 0
+
+
+def fits_part_count(size: int, part_bytes: int, parts: int) -> bool:
+    """Returns whether `part_bytes` gives exactly `parts` valid S3 parts. The copy then has the same etag."""
+    if not part_bytes or not 0 < parts <= PARTS_MAX:
+        return False
+    takes = part_bytes <= PART_BYTES_MAX and (parts == 1 or part_bytes >= PART_BYTES_MIN)
+    return takes and -(-size // part_bytes) == parts
+
+
+def own_part_bytes(size: int) -> int:
+    """Returns a part size for an object whose original parts are unknown."""
+    least = -(-size // PARTS_MAX)
+    return max(OWN_PART_BYTES, -(-least // MIB) * MIB)
+
+
+def cut(size: int, part_bytes: int) -> list[ByteRange]:
+    return [ByteRange(start=at, end=min(size, at + part_bytes)) for at in range(0, size, part_bytes)]

@@ -1,0 +1,101 @@
+"""The progress and the results of a sweep over all objects. This is the cursor of a job.
+
+Invariants: `encode` stays under CURSOR_BYTES_MAX for any keys. Those that do not fit are counted, but not named.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX
+from dwd.objects.transfer.core.open_upload import OpenUpload
+
+TROUBLES_MAX = 10
+WHY_CHARACTERS_MAX = 160
+UPLOADS_BYTES_MAX = CURSOR_BYTES_MAX // 4
+TROUBLES_BYTES_MAX = CURSOR_BYTES_MAX // 4
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailedObject:
+    """An object that could not be synchronised, and the reason."""
+
+    key: str
+    why: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SweepProgress:
+    """Everything below `after` was looked at in this sweep. `copied`, `copied_bytes` and `deleted` count all sweeps."""
+
+    after: str = ""
+    sweeps: int = 0
+    """The number of completed sweeps."""
+    objects: int = 0
+    bytes: int = 0
+    changed: int = 0
+    """The number of objects that differed from the source in this sweep."""
+    kept: int = 0
+    """How many of those were left alone because overwriting is not allowed."""
+    copied: int = 0
+    copied_bytes: int = 0
+    deleted: int = 0
+    trouble_count: int = 0
+    troubles: tuple[FailedObject, ...] = ()
+    uploads: tuple[OpenUpload, ...] = ()
+
+    def next_sweep(self) -> SweepProgress:
+        """Returns the start of the next sweep, keeping the totals."""
+        return replace(
+            self,
+            after="",
+            sweeps=self.sweeps + 1,
+            objects=0,
+            bytes=0,
+            changed=0,
+            kept=0,
+            trouble_count=0,
+            troubles=(),
+        )
+
+    def with_troubles(self, found: Iterable[FailedObject]) -> SweepProgress:
+        """Returns a copy with these failures added."""
+        more = tuple(replace(one, why=one.why[:WHY_CHARACTERS_MAX]) for one in found)
+        named = _fitting((*self.troubles, *more)[:TROUBLES_MAX], TROUBLES_BYTES_MAX)
+        return replace(self, troubles=named, trouble_count=self.trouble_count + len(more))
+
+    def with_uploads(self, begun: Iterable[OpenUpload]) -> SweepProgress:
+        """Returns a copy with these open uploads. The next runner restarts any that is not recorded."""
+        return replace(self, uploads=_fitting(tuple(begun), UPLOADS_BYTES_MAX))
+
+
+def _fitting(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
+    """Returns as many of `rows` as fit into `limit` bytes."""
+    found, used = [], 0
+    for row in rows:
+        used += len(_text(asdict(row)))
+        if used > limit:
+            break
+        found.append(row)
+    return tuple(found)
+
+
+def encode(tally: SweepProgress) -> bytes:
+    return _text(asdict(tally))
+
+
+def decode(encoded: bytes) -> SweepProgress:
+    """Reverses `encode`. Empty input gives the initial progress."""
+    if not encoded:
+        return SweepProgress()
+    found = json.loads(encoded)
+    troubles = tuple(FailedObject(**one) for one in found.pop("troubles"))
+    uploads = tuple(OpenUpload(**one) for one in found.pop("uploads"))
+    return SweepProgress(**found, troubles=troubles, uploads=uploads)
+
+
+def _text(document: object) -> bytes:
+    return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode("utf-8", "surrogatepass")

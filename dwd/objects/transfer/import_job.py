@@ -1,0 +1,122 @@
+"""The job `bucket.import`: the objects of a bucket on a remote come into one of this cluster.
+
+    count    only where planning could not: how much there is
+    copy     one sweep: every object that is missing, or older here
+    verify   sweeps until one finds both sides the same
+
+The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
+stop the rest, and fail the job at its end by name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.units import format_bytes
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
+from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
+from dwd.objects.transfer.size_estimate import count_all, count_some
+from dwd.objects.transfer.sweep import Sweep
+
+COUNT, COPY = "count", "copy"
+SWEEPS_MAX = 3
+"""To verify: a source that is still written to never stays the same."""
+REPLACE = "replace"
+OLDER, ALL = "older", "all"
+"""What of this cluster's objects may be replaced by one of the source that differs."""
+
+
+class ImportKind:
+    """`JobKind`."""
+
+    name = "bucket.import"
+
+    def __init__(self, places: BucketOpener) -> None:
+        self._places = places
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        between, replaces_newer = self._read(arguments)
+        _ = await self._places.here(between)
+        found = await count_some(await self._places.there(between), between.prefix)
+        replaced = "whatever differs" if replaces_newer else "what is older than the source's"
+        return JobPlan(
+            steps=(COPY,) if found.whole else (COUNT, COPY),
+            lines=(
+                f"copy {between.url} to bucket {between.here}, under the same keys",
+                f"objects that bucket {between.here} has already: {replaced} is replaced, others stay",
+                *((f"at most {format_bytes(between.rate)} a second",) if between.rate else ()),
+            ),
+            estimates=(str(found),),
+            total=found.bytes if found.whole else 0,
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        between, _ = self._read(job.arguments)
+        if job.step_name == COUNT:
+            await count_all(job, await self._places.there(between), between.prefix)
+            return
+        _ = await (await self._sweep(job, between)).run()
+
+    async def verify(self, job: RunningJob) -> None:
+        """Look again until nothing differs. Raises Conflict when something could not be copied."""
+        between, _ = self._read(job.arguments)
+        await prove(job, await self._sweep(job, between), between.here)
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What was copied stays; parts of objects that were not go."""
+        if job.step_name == COUNT:
+            return
+        between, _ = self._read(job.arguments)
+        try:
+            sweep = await self._sweep(job, between)
+        except NotFound:
+            return
+        await sweep.give_up()
+
+    def _read(self, arguments: Mapping[str, str]) -> tuple[BucketPair, bool]:
+        """The places, and whether newer objects are replaced too. Raises InvalidArgument."""
+        spec = arguments.get(REPLACE, OLDER)
+        if spec not in {OLDER, ALL}:
+            raise InvalidArgument("transfer.arguments", f"{REPLACE} is {OLDER} or {ALL}, not {spec[:40]!r}")
+        return read_pair(self.name, arguments, frozenset({REPLACE})), spec == ALL
+
+    async def _sweep(self, job: RunningJob, between: BucketPair) -> Sweep:
+        _, replaces_newer = self._read(job.arguments)
+        return Sweep(
+            job,
+            await self._places.there(between),
+            await self._places.here(between),
+            decode(job.cursor),
+            prefix=between.prefix,
+            replaces_newer=replaces_newer,
+            rate=self._places.rate(between.rate),
+        )
+
+
+async def prove(job: RunningJob, sweep: Sweep, target: str) -> None:
+    """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
+    tally = await sweep.run()
+    while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
+        sweep.tally = tally.next_sweep()
+        await job.report(done=0, cursor=encode(sweep.tally))
+        tally = await sweep.run()
+    _conclude(job, target, tally)
+
+
+def _conclude(job: RunningJob, target: str, tally: SweepProgress) -> None:
+    """Raises Conflict when something is missing."""
+    named = "; ".join(f"{one.key!r}: {one.why}" for one in tally.troubles)
+    failed = tally.trouble_count - tally.kept
+    if failed:
+        raise Conflict(
+            "transfer.incomplete",
+            f"{failed:,} of {tally.objects:,} objects were not copied: {named}",
+            hint="all others are there; start it again once the cause is mended",
+        )
+    same = f"{tally.objects - tally.kept:,} objects, {format_bytes(tally.bytes)}, are the same in {target}"
+    left = f"; {tally.kept:,} are newer there and were left: {named}" if tally.kept else ""
+    live = f"; {tally.changed:,} of them changed during the last look" if tally.changed else ""
+    job.conclude(same + live + left)

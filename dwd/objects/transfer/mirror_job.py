@@ -1,0 +1,201 @@
+"""The job `bucket.mirror` keeps one bucket in sync with another until an operator cancels it.
+
+It periodically copies what differs, and then optionally deletes what the source no longer has. It retries after any
+error, which shows as the job's blocker and as growing lag. A mirror never ends by itself. It can copy into this cluster
+or out of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.errors import DwError, InvalidArgument, Unavailable
+from dwd.base.ids import JobId, job_name
+from dwd.base.numbers import parse_number
+from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3protocol.dates import iso_date
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_pair
+from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status, encode_status
+from dwd.objects.transfer.lookup import first_page
+from dwd.objects.transfer.pruner import prune
+from dwd.objects.transfer.size_estimate import count_some
+from dwd.objects.transfer.sweep import Sweep
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+NAME = "bucket.mirror"
+FOLLOW = "follow"
+EVERY_SECONDS_MIN = 10
+EVERY_SECONDS_MAX = 7 * DAY_SECONDS
+REST_SECONDS = 20.0
+"""The longest single rest: a step that is silent for long is taken from its node."""
+_LAG = metrics.gauge(
+    "dwd.transfer.mirror.lag",
+    "How old the newest thing may be that a mirror lacks, by job, on the node that runs it",
+    "s",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
+_FLAGS = {"yes": True, "no": False}
+_log = structlog.get_logger("dwd.transfer")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MirrorSpec:
+    """The arguments of a mirror. `outward` means from this cluster to the remote."""
+
+    between: BucketPair
+    outward: bool
+    every_seconds: int
+    deletes: bool
+
+
+def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
+    """Raises InvalidArgument."""
+    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete"}))
+    every = parse_number(arguments.get("every", ""))
+    flags = [arguments.get(name, "no") for name in ("outward", "delete")]
+    if every is None or not EVERY_SECONDS_MIN <= every <= EVERY_SECONDS_MAX or set(flags) - set(_FLAGS):
+        raise InvalidArgument(
+            "transfer.arguments",
+            f"a mirror looks every {EVERY_SECONDS_MIN} to {EVERY_SECONDS_MAX} s; outward and delete are yes or no",
+        )
+    return MirrorSpec(between=between, outward=_FLAGS[flags[0]], every_seconds=every, deletes=_FLAGS[flags[1]])
+
+
+class MirrorKind:
+    """`JobKind`; its one step ends when the job is cancelled."""
+
+    name = NAME
+
+    def __init__(self, places: BucketOpener) -> None:
+        self._places = places
+        self._running: dict[JobId, MirrorStatus] = {}
+        _ = _LAG.watch(self._lags)
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+        spec = read_spec(arguments)
+        source, target = await self._sides(spec)
+        _ = await first_page(target, prefix=spec.between.prefix, after="")  # it is there, and may be looked at
+        found = await count_some(source, spec.between.prefix)
+        here, there = f"bucket {spec.between.here}", spec.between.url
+        source_name, target_name = (here, there) if spec.outward else (there, here)
+        gone = "deleted there too" if spec.deletes else "kept there"
+        return JobPlan(
+            steps=(FOLLOW,),
+            lines=(
+                f"keep {target_name} as {source_name} is, looking every {format_duration(spec.every_seconds)}",
+                "what differs there is replaced, whoever wrote it",
+                f"what is deleted from the source is {gone}",
+            ),
+            estimates=(f"{found} now",),
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        spec = read_spec(job.arguments)
+        following = decode_status(job.cursor)
+        try:
+            while True:
+                self._running[job.id] = following
+                if following.next_ms <= self._now():
+                    following = self._running[job.id] = await self._look(job, spec, following)
+                while (left := (following.next_ms - self._now()) / 1_000) > 0:
+                    await job.report(blocker=_told(following), cursor=encode_status(following))
+                    await job.wait(min(left, REST_SECONDS))
+        finally:
+            del self._running[job.id]
+
+    async def verify(self, job: RunningJob) -> None:
+        """It never ends by itself."""
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """What is in the mirror stays; parts of objects that are not whole go. A remote that does not answer any more
+        keeps them, and the log names them.
+        """
+        spec = read_spec(job.arguments)
+        left = list(decode_status(job.cursor).tally.uploads)
+        try:
+            _, target = await self._sides(spec)
+            while left:
+                await target.abort_upload(left[-1].key, left[-1].upload)
+                del left[-1]
+        except DwError as error:
+            if error.retryable and not spec.outward:
+                raise  # this cluster answers again
+            for begun in left:
+                _log.warning(
+                    "an unfinished upload was left behind by a mirror that ended",
+                    job=job_name(job.id),
+                    target=spec.between.url if spec.outward else spec.between.here,
+                    key=begun.key,
+                    upload=begun.upload,
+                    error=error.message,
+                )
+
+    async def _look(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
+        """One look: all that differs when it is looked at is copied. Raises only what may pass."""
+        try:
+            return await self._follow(job, spec, following)
+        except LeaseLost:
+            raise
+        except DwError as error:
+            if error.retryable:
+                raise
+            raise Unavailable(error.code, error.message, hint=error.hint) from error
+
+    async def _follow(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
+        source, target = await self._sides(spec)
+        prefix = spec.between.prefix
+        if following.next_ms or not following.began_ms:
+            tally = following.tally.next_sweep() if following.began_ms else following.tally
+            following = replace(following, tally=tally, began_ms=self._now(), next_ms=0)
+        present = following
+        sweep = Sweep(
+            job,
+            source,
+            target,
+            following.tally,
+            prefix=prefix,
+            replaces_newer=True,
+            rate=self._places.rate(spec.between.rate),
+            cursor=lambda tally: encode_status(replace(present, tally=tally)),
+        )
+        tally = await sweep.run()
+        if spec.deletes:
+            tally = await prune(source, target, tally, prefix=prefix, alive=job.report)
+        return MirrorStatus(
+            tally=tally,
+            began_ms=following.began_ms,
+            in_step_ms=following.in_step_ms if tally.trouble_count else following.began_ms,
+            next_ms=max(self._now() + 1, following.began_ms + spec.every_seconds * 1_000),
+        )
+
+    async def _sides(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
+        """(source, target)"""
+        there, here = await self._places.there(spec.between), await self._places.here(spec.between)
+        return (here, there) if spec.outward else (there, here)
+
+    def _lags(self) -> list[tuple[float, dict[str, str | int]]]:
+        now = self._now()
+        found = [(following.lag_seconds(now), job_name(job)) for job, following in list(self._running.items())]
+        return [(lag, {"job_id": name}) for lag, name in found if lag is not None]
+
+    def _now(self) -> int:
+        return self._places.clock.unix_ms()
+
+
+def _told(following: MirrorStatus) -> str:
+    """What a mirror waits for, in words."""
+    parts = [f"the next look at {iso_date(following.next_ms)}"]
+    if following.in_step_ms:
+        parts.append(f"it has all that was there at {iso_date(following.in_step_ms)}")
+    if following.tally.trouble_count:
+        first = following.tally.troubles[0]
+        parts.append(f"{following.tally.trouble_count:,} objects cannot be copied, like {first.key!r}: {first.why}")
+    return "; ".join(parts)

@@ -1,0 +1,28 @@
+"""The mirrors there are and how they stand, as this node's copy of control has them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.view import ControlView
+from dwd.objects.transfer.core.mirror_status import MirrorStatus, decode_status
+from dwd.objects.transfer.mirror_job import NAME, MirrorSpec, read_spec
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mirror:
+    """A live one."""
+
+    job: JobRow
+    spec: MirrorSpec
+    following: MirrorStatus
+
+
+def mirrors(view: ControlView) -> Iterator[Mirror]:
+    """Oldest first."""
+    for row in view.live_jobs():
+        if row.kind == NAME:
+            spec = read_spec({argument.name: argument.value for argument in row.arguments})
+            yield Mirror(job=row, spec=spec, following=decode_status(row.cursor))

@@ -1,0 +1,197 @@
+"""A bucket of this cluster behind the port of remote ones: a copy goes either way by the same code."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import contextmanager
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.units import KIB
+from dwd.objects.core.ranges import ByteRange, RangeRequest
+from dwd.objects.ports import ObjectReader, Objects
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
+from dwd.objects.upload_port import Body
+from dwd.objects.values import (
+    Caller,
+    Checksum,
+    CompletedPart,
+    ListRequest,
+    ObjectHeaders,
+    ObjectInfo,
+    Precondition,
+)
+from dwd.runtime.files import Buffer
+
+CALL_SECONDS = 30.0
+BYTES_PER_SECOND_MIN = 4 * KIB
+"""A body that comes more slowly than this is given up. Some 24 bodies share the line, and the rate that is allowed; a
+server that sends nothing at all is given up by its client.
+"""
+TRANSFER = Caller(user="", access_key="", admin=True)
+"""Jobs act on every bucket, for the operator who started them."""
+_CODES = {
+    "objects.no_such_bucket": "remote.no_such_bucket",
+    "objects.no_such_key": "remote.no_such_key",
+    "objects.no_such_upload": "remote.no_such_upload",
+    "objects.precondition_failed": "remote.changed",
+    "objects.range_not_satisfiable": "remote.no_such_range",
+}
+
+
+class OwnReader:
+    """Implements `dwd.objects.s3client.ports.RemoteReader`: what the block store reads is verified already."""
+
+    verifies = True
+
+    def __init__(self, reader: ObjectReader) -> None:
+        self.info = remote_object(reader.info)
+        self._reader = reader
+
+    @property
+    def length(self) -> int:
+        return self._reader.range.end - self._reader.range.start
+
+    def chunks(self) -> AsyncGenerator[Buffer, None]:
+        return self._reader.chunks()
+
+    async def close(self) -> None:
+        """Nothing is held before the first chunk."""
+
+    def checksum(self) -> Checksum | None:
+        return self.info.checksum if self.length == self.info.size else None
+
+
+class OwnBucket:
+    """Implements `dwd.objects.s3client.ports.RemoteBucket`."""
+
+    def __init__(self, objects: Objects, clock: Clock, name: str) -> None:
+        self.name = name
+        self._objects = objects
+        self._clock = clock
+
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        more = True
+        while more:
+            wanted = ListRequest(bucket=self.name, prefix=prefix, after=after)
+            with _translated():
+                page = await self._objects.list(TRANSFER, wanted, deadline=self._soon())
+            yield tuple(remote_object(one) for one in page.objects)
+            after, more = page.next_after, page.truncated
+
+    async def find(self, key: str) -> RemoteObject | None:
+        try:
+            return remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._soon()))
+        except NotFound as error:
+            if error.code != "objects.no_such_key":
+                raise
+            return None
+
+    async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        with _translated():
+            opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=self._soon())
+        _require(opened.info, etag)
+        return opened.range.end - opened.range.start if opened.info.part_count else 0
+
+    async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> OwnReader:
+        asked = None if wanted is None else RangeRequest(first=wanted.start, last=wanted.end - 1)
+        with _translated():
+            opened = await self._objects.open(TRANSFER, self.name, key, wanted=asked, deadline=self._soon())
+        _require(opened.info, etag)
+        return OwnReader(opened)
+
+    async def put(
+        self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        deadline = self._soon(body.length or 0)
+        with _translated():
+            made = await self._objects.put(
+                TRANSFER, self.name, key, body, headers=headers, precondition=precondition, deadline=deadline
+            )
+        return made.etag
+
+    async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
+        left = []
+        for one in objects:
+            condition = Precondition(if_match=(one.etag,)) if one.etag else NO_CONDITION
+            try:
+                _ = await self._objects.delete(
+                    TRANSFER, self.name, one.key, precondition=condition, deadline=self._soon()
+                )
+            except Conflict as error:
+                left.append(Undeleted(key=one.key, why=error.message))
+        return tuple(left)
+
+    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
+        with _translated():
+            begun = await self._objects.create_upload(
+                TRANSFER, self.name, key, headers=headers, checksum_kind=None, deadline=self._soon()
+            )
+        return begun.upload_id
+
+    async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
+        deadline = self._soon(body.length or 0)
+        with _translated():
+            part = await self._objects.put_part(TRANSFER, self.name, key, upload, number, body, deadline=deadline)
+        return CompletedPart(number=number, etag=part.etag)
+
+    async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
+        found: list[CompletedPart] = []
+        more = True
+        while more:
+            after = found[-1].number if found else 0
+            with _translated():
+                page = await self._objects.list_parts(
+                    TRANSFER, self.name, key, upload, after=after, deadline=self._soon()
+                )
+            found += [CompletedPart(number=part.number, etag=part.etag) for part in page.parts]
+            more = page.truncated
+        return tuple(found)
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
+    ) -> str:
+        with _translated():
+            made = await self._objects.complete_upload(
+                TRANSFER, self.name, key, upload, tuple(parts), precondition=precondition, deadline=self._soon()
+            )
+        return made.etag
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        try:
+            await self._objects.abort_upload(TRANSFER, self.name, key, upload, deadline=self._soon())
+        except NotFound as error:
+            if error.code != "objects.no_such_upload":
+                raise
+
+    def _soon(self, transfer_bytes: int = 0) -> float:
+        return self._clock.monotonic() + CALL_SECONDS + transfer_bytes / BYTES_PER_SECOND_MIN
+
+
+def remote_object(info: ObjectInfo) -> RemoteObject:
+    whole = info.checksum if info.checksum is not None and not info.checksum.composite else None
+    return RemoteObject(
+        key=info.key,
+        size=info.size,
+        etag=info.etag,
+        modified_unix_ms=info.modified_unix_ms,
+        headers=info.headers,
+        checksum=whole,
+    )
+
+
+def _require(info: ObjectInfo, etag: str) -> None:
+    if etag and info.etag != etag:
+        raise Conflict("remote.changed", f"{info.bucket}/{info.key} is not what it was")
+
+
+@contextmanager
+def _translated() -> Iterator[None]:
+    """Errors that callers react to have one code, wherever the bucket is."""
+    try:
+        yield
+    except DwError as error:
+        code = _CODES.get(error.code)
+        if code is None:
+            raise
+        raise type(error)(code, error.message, hint=error.hint) from error

@@ -1,0 +1,61 @@
+"""Keeps what the probe of each remote's bucket found in control, so that one probe serves all nodes.
+
+The text is the stamp of the remote's last change, then the features. So a remote that is set again is probed again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.clock import Clock
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.objects.s3client.core.features import Feature, Features
+
+VERSION = 19
+"""Remotes are probed from this active version on."""
+SAVE_SECONDS = 10.0
+
+
+class StoredFeatures:
+    """Implements `dwd.objects.s3client.probe.FeatureStore`."""
+
+    def __init__(self, meta: MetaClient, clock: Clock, row: RemoteRow, bucket: str) -> None:
+        self.lock = asyncio.Lock()
+        self.row = row
+        self._setting = f"{_prefix(row.name)}{bucket}/"  # a name that ends in .123 would belong to a region
+        self._meta = meta
+        self._clock = clock
+        self._known: Features | None = None
+
+    def load(self) -> Features | None:
+        if self._known is None:
+            self._known = _decode(self._meta.view.topology().setting(self._setting), self.row)
+        return self._known
+
+    async def save(self, features: Features) -> None:
+        command = SetSetting(name=self._setting, value=" ".join((str(self.row.changed), *sorted(features))))
+        _ = await self._meta.control(command, deadline=self._clock.monotonic() + SAVE_SECONDS)
+        self._known = features
+
+
+def settings_of(topology: Topology, remote: str) -> dict[str, str]:
+    """Returns the stored texts of a remote by the names of their settings."""
+    return {row.name: row.value for row in topology.settings if row.name.startswith(_prefix(remote))}
+
+
+def features_of(topology: Topology, row: RemoteRow) -> Features | None:
+    """Returns what all probed buckets support, or None if none was probed since the remote was last set."""
+    found = [one for text in settings_of(topology, row.name).values() if (one := _decode(text, row)) is not None]
+    return found[0].intersection(*found) if found else None
+
+
+def _prefix(remote: str) -> str:
+    return f"remote.features.{remote}:"
+
+
+def _decode(text: str, row: RemoteRow) -> Features | None:
+    stamp, *names = text.split(" ")
+    return frozenset(one for one in Feature if one in names) if stamp == str(row.changed) else None

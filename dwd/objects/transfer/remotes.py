@@ -1,0 +1,113 @@
+"""Buckets on the servers that control knows: opened by the remote's name, signed with its present keys."""
+
+from __future__ import annotations
+
+import asyncio
+from weakref import WeakValueDictionary
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.net.http.tls import client_context
+from dwd.net.keys.keyring import Keyring
+from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.requests import Keys
+from dwd.objects.s3client.credentials import Credentials, HostCredentials
+from dwd.objects.s3client.server import Server
+from dwd.objects.transfer.remote_features import VERSION, StoredFeatures
+
+ASK_SECONDS = 10.0
+
+
+class StoredCredentials:
+    """The keys that control keeps: whoever sets new ones has them used at once, by what runs too."""
+
+    def __init__(self, remotes: Remotes, name: str) -> None:
+        self._remotes = remotes
+        self._name = name
+
+    async def keys(self) -> Keys:
+        return self._remotes.keys(self._name)
+
+    async def renew(self, refused: Keys) -> bool:
+        return self._remotes.keys(self._name) != refused
+
+
+class Remotes:
+    """One a node. Connections to a server are shared, and kept until `close`."""
+
+    def __init__(self, *, meta: MetaClient, ring: Keyring, clock: Clock, rng: Rng) -> None:
+        self._meta = meta
+        self._ring = ring.for_purpose(PURPOSE)
+        self._clock = clock
+        self._rng = rng
+        self._servers: dict[tuple[str, bytes], Server] = {}
+        self._features: WeakValueDictionary[tuple[str, str], StoredFeatures] = WeakValueDictionary()
+        self._opened: dict[str, tuple[bytes, Keys]] = {}
+
+    async def bucket(self, remote: str, name: str) -> HttpBucket:
+        """Raises NotFound for a remote that is not known, also to control as it is now."""
+        if self._meta.view.remote(remote) is None:
+            await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
+        row = self.row(remote)
+        place = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
+        return HttpBucket(await self._server(row), self.credentials(row), place, name, self._feature_store(row, name))
+
+    async def probe(self, remote: str, bucket: str, folder: str) -> None:
+        """Finds out what a remote supports, unless that is known. It writes below `folder`."""
+        _ = await (await self.bucket(remote, bucket)).features(folder)
+
+    def row(self, remote: str) -> RemoteRow:
+        """Raises NotFound."""
+        row = self._meta.view.remote(remote)
+        if row is None:
+            raise NotFound(
+                "meta.no_such_remote",
+                f"there is no remote {remote[:64]!r}",
+                hint="`dwctl remote list` shows them, `dwctl remote add` makes one",
+            )
+        return row
+
+    def keys(self, remote: str) -> Keys:
+        """Of one whose keys are stored. Raises NotFound, Corrupt."""
+        row = self.row(remote)
+        known = self._opened.get(remote)
+        if known is None or known[0] != row.sealed_keys:
+            secret_key, session_token = decrypt_remote_keys(self._ring, remote, row.sealed_keys)
+            keys = Keys(access_key=row.access_key, secret_key=secret_key, session_token=session_token)
+            known = self._opened[remote] = (row.sealed_keys, keys)
+        return known[1]
+
+    async def close(self) -> None:
+        for server in self._servers.values():
+            await server.close()
+
+    def credentials(self, row: RemoteRow) -> Credentials:
+        """Returns the keys of a remote, wherever they are kept."""
+        if row.source is KeySource.STORED:
+            return StoredCredentials(self, row.name)
+        return HostCredentials(self._clock, row.profile)
+
+    def _feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
+        if self._meta.version(CONTROL_GROUP) < VERSION:
+            return None
+        found = self._features.get((row.name, bucket))
+        if found is None or found.row != row:
+            found = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)
+        return found
+
+    async def _server(self, row: RemoteRow) -> Server:
+        """By name and authority: one that is set anew with another authority is another server."""
+        found = self._servers.get((row.name, row.authority))
+        if found is None:
+            authority = (
+                await asyncio.to_thread(client_context, row.authority, system_too=True) if row.authority else None
+            )
+            found = self._servers.setdefault(
+                (row.name, row.authority), Server(clock=self._clock, rng=self._rng, authority=authority)
+            )
+        return found

@@ -1,0 +1,54 @@
+"""Counts what there is to copy: while planning if that is quick, otherwise as the job's first step."""
+
+from __future__ import annotations
+
+import json
+from contextlib import aclosing
+from dataclasses import asdict, dataclass
+
+from dwd.base.units import format_bytes
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.s3client.ports import RemoteBucket
+
+PLANNED_PAGES_MAX = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Count:
+    """The totals of the objects up to `after`. They are complete if `whole` is set."""
+
+    objects: int = 0
+    bytes: int = 0
+    after: str = ""
+    whole: bool = False
+
+    def __str__(self) -> str:
+        least = "" if self.whole else "more than "
+        return f"{least}{self.objects:,} objects, {format_bytes(self.bytes)}"
+
+
+async def count_some(bucket: RemoteBucket, prefix: str) -> Count:
+    """Counts at most PLANNED_PAGES_MAX pages."""
+    found, pages_read = Count(), 0
+    async with aclosing(bucket.pages(prefix=prefix)) as pages:
+        async for page in pages:
+            if pages_read == PLANNED_PAGES_MAX:
+                return found
+            pages_read += 1
+            found = _and(found, len(page), sum(one.size for one in page), found.after)
+    return Count(objects=found.objects, bytes=found.bytes, whole=True)
+
+
+async def count_all(job: RunningJob, bucket: RemoteBucket, prefix: str) -> None:
+    """Counts the job's total as one of its steps, resuming where an earlier runner stopped."""
+    found = Count(**json.loads(job.cursor)) if job.cursor else Count()
+    async with aclosing(bucket.pages(prefix=prefix, after=found.after)) as pages:
+        async for page in pages:
+            if page:
+                found = _and(found, len(page), sum(one.size for one in page), page[-1].key)
+            cursor = json.dumps(asdict(found), separators=(",", ":")).encode()
+            await job.report(total=found.bytes, cursor=cursor)
+
+
+def _and(found: Count, objects: int, size: int, after: str) -> Count:
+    return Count(objects=found.objects + objects, bytes=found.bytes + size, after=after)

@@ -1,0 +1,205 @@
+"""One sweep over all objects of a bucket: what the other one lacks, or has otherwise, is copied.
+
+A sweep that finds nothing to do is the proof that both are the same; import and mirror both repeat it until then.
+
+Pages are asked for by the last key that is done with, never by a server's token: a page may take hours, and another
+runner may have to go on behind it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.meta.jobs.kinds import LeaseLost, RunningJob
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.transfer.copier import Copier
+from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
+from dwd.objects.transfer.core.open_upload import OpenUpload
+from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, encode
+from dwd.objects.transfer.lookup import first_page, matches
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.pacing import TokenBucket
+
+OBJECTS_AT_ONCE = 8
+TRIES = 3
+"""Of one object, before it is left to the next sweep."""
+TROUBLES_MAX = 10_000
+"""So many objects that cannot be copied are no accident: the job ends."""
+_OF_ONE_OBJECT = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
+"""What concerns an object, and not its server."""
+_OF_ONE_OBJECT_TOO = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
+"""The same, by code: an object that its server cannot read, or gives only to who has its own key."""
+_OF_KEYS = frozenset({"remote.keys_expired", "remote.bad_keys"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Due:
+    """An object to be copied, and what is in its place."""
+
+    wanted: RemoteObject
+    there: RemoteObject | None
+
+
+class Sweep:
+    """From one bucket to another, for a job. `replaces_newer`: also what was written to the target after the source's;
+    `rate` counts bytes; `cursor` is how the job keeps the tally.
+    """
+
+    def __init__(
+        self,
+        job: RunningJob,
+        source: RemoteBucket,
+        target: RemoteBucket,
+        tally: SweepProgress,
+        *,
+        prefix: str = "",
+        replaces_newer: bool,
+        rate: TokenBucket | None = None,
+        cursor: Callable[[SweepProgress], bytes] = encode,
+        at_once: int = OBJECTS_AT_ONCE,
+    ) -> None:
+        self.tally = tally
+        self._job = job
+        self._source = source
+        self._target = target
+        self._prefix = prefix
+        self._replaces_newer = replaces_newer
+        self._rate = rate
+        self._cursor = cursor
+        self._at_once = at_once
+        self._uploads = {one.key: one for one in tally.uploads}
+        self._told: tuple[OpenUpload, ...] = tally.uploads
+        self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
+        self._passed = self._page_bytes = 0
+        """Bytes of the page at hand that are on the other side, as far as is known."""
+
+    async def run(self) -> SweepProgress:
+        """From where the tally stands to the last object. Raises what concerns more than one object."""
+        guard = LoopGuard(self.tally.after)
+        while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
+            guard.advance(page[-1].key)
+            await self._cross(page)
+            if self.tally.trouble_count - self.tally.kept > TROUBLES_MAX:
+                first = self.tally.troubles[0]
+                told = f"over {TROUBLES_MAX:,} objects cannot be copied; the first is {first.key!r}: {first.why}"
+                raise DwError("transfer.too_many_troubles", told)
+        return self.tally
+
+    async def give_up(self) -> None:
+        """Abort uploads that nobody will complete."""
+        await self._copier.give_up()
+
+    async def _cross(self, page: Sequence[RemoteObject]) -> None:
+        due, kept = await self._compare(page)
+        self._page_bytes = sum(one.size for one in page)
+        self._passed = self._page_bytes - sum(one.wanted.size for one in due)
+        sent: set[str] = set()
+        absent: set[str] = set()
+        troubles = [FailedObject(key=one.key, why="what is there is newer, and was left") for one in kept]
+
+        async def one(item: Due) -> None:
+            outcome = await self._copy(item)
+            if isinstance(outcome, FailedObject):
+                troubles.append(outcome)
+            else:
+                (sent if outcome else absent).add(item.wanted.key)
+
+        await for_each_concurrent(due, one, at_once=self._at_once)
+        lost = await self._not_stored([one for one in page if one.key in sent])
+        listed = await self._still_listed(absent)
+        troubles += [FailedObject(key=key, why="the target accepted it, but does not hold it") for key in sorted(lost)]
+        troubles += [FailedObject(key=key, why="it is listed, but the server says NoSuchKey") for key in sorted(listed)]
+        copied = [one for one in page if one.key in sent and one.key not in lost]
+        present = [one for one in page if one.key not in absent or one.key in listed]
+        self._told = tuple(self._uploads.values())
+        self.tally = replace(
+            self.tally.with_troubles(troubles).with_uploads(self._told),
+            after=page[-1].key,
+            objects=self.tally.objects + len(present),
+            bytes=self.tally.bytes + sum(one.size for one in present),
+            changed=self.tally.changed + len(due),
+            kept=self.tally.kept + len(kept),
+            copied=self.tally.copied + len(copied),
+            copied_bytes=self.tally.copied_bytes + sum(one.size for one in copied),
+        )
+        await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
+
+    async def _not_stored(self, sent: Sequence[RemoteObject]) -> set[str]:
+        """Returns the keys of the copies that the target does not show with their size."""
+        there = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
+        lost = set()
+        for one in sent:
+            found = there.get(one.key) or await self._target.find(one.key)
+            if found is None or found.size != one.size:
+                lost.add(one.key)
+        return lost
+
+    async def _still_listed(self, keys: set[str]) -> set[str]:
+        """Returns the keys that the source lists once more. Only the others were deleted."""
+        page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
+        listed = keys & {one.key for one in page}
+
+        async def ask(key: str) -> None:  # the page may end earlier than it did before
+            if any(one.key == key for one in await first_page(self._source, prefix=key, after="")):
+                listed.add(key)
+
+        await for_each_concurrent(keys - listed, ask, at_once=self._at_once)
+        return listed
+
+    async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
+        """What is to be copied, and what differs and is left."""
+        there = await matches(self._target, page, prefix=self._prefix, after=self.tally.after)
+        due: list[Due] = []
+        kept: list[RemoteObject] = []
+        for wanted in page:
+            found = there.get(wanted.key)
+            verdict = compare_listed(wanted, found)
+            if verdict is SyncAction.ASK:
+                found = await self._target.find(wanted.key)
+                verdict = compare_head(wanted, found)
+            if verdict is SyncAction.SAME:
+                continue
+            if found is not None and not self._replaces_newer and found.modified_unix_ms >= wanted.modified_unix_ms:
+                found = await self._target.find(wanted.key)
+                if found is not None and is_newer(found, wanted):
+                    kept.append(wanted)
+                    continue
+            due.append(Due(wanted=wanted, there=found))
+        return due, kept
+
+    async def _copy(self, due: Due) -> FailedObject | bool:
+        """Returns True if it was sent, and False if there is no such key. Raises what concerns other objects too."""
+        tries = 0
+        while True:
+            try:
+                await self._copier.copy(due.wanted, due.there)
+            except LeaseLost:
+                raise
+            except DwError as error:
+                tries += 1
+                if error.code == "remote.no_such_key":
+                    return False
+                if error.code in _OF_KEYS:
+                    raise Unavailable(error.code, error.message, hint=error.hint) from error
+                if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
+                    if isinstance(error, _OF_ONE_OBJECT) or error.code in _OF_ONE_OBJECT_TOO:
+                        return FailedObject(key=due.wanted.key, why=error.message)
+                    raise
+            else:
+                return True
+            await self._job.wait(float(tries))
+
+    async def _passing(self, count: int) -> None:
+        """Bytes passed: rest as the rate wants, and say how far the job is."""
+        self._passed += count
+        while self._rate is not None and (pause := self._rate.take(count)):
+            await self._job.wait(pause)
+        done, begun = self.tally.bytes + min(self._passed, self._page_bytes), tuple(self._uploads.values())
+        if begun == self._told:
+            await self._job.report(done=done)
+            return
+        self._told = begun
+        await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(begun)), flush=True)

@@ -1,0 +1,165 @@
+"""Runs the node's data classification check (`Screen`) on every write path."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from itertools import pairwise
+
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.commands import AbortUpload
+from dwd.meta.core.shard.queries import GetPart
+from dwd.meta.core.shard.rows import PartRow, UploadRow
+from dwd.objects.at_rest import Unsealer, object_encryption
+from dwd.objects.context import Context
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.encryption import EncryptionMode
+from dwd.objects.read import Reader
+from dwd.objects.screen_port import EDGE_BYTES
+from dwd.objects.upload_port import Body
+from dwd.objects.values import ObjectHeaders
+from dwd.runtime.concurrency import for_each_concurrent
+
+PARTS_AT_ONCE = 16
+
+
+def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders) -> bool:
+    """Returns whether the bytes of such an object must be seen. Raises PermissionDenied where it may not be written."""
+    return context.screen is not None and context.screen.admit(bucket, key, headers)
+
+
+def screened(context: Context, bucket: str, key: str, headers: ObjectHeaders, body: Body) -> Body:
+    """Returns the body of a whole object, as it is to be stored. Raises as `is_screened` does."""
+    return body if context.screen is None else context.screen.screened(bucket, key, headers, body)
+
+
+def screened_part(context: Context, upload: UploadRow, body: Body) -> Body:
+    """Works like `screened`, for a part."""
+    if context.screen is None:
+        return body
+    headers = decode_headers(upload.headers)
+    return context.screen.screened(upload.bucket, upload.key, headers, body, part=_can_be_read(upload))
+
+
+async def screen_edges(
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    *,
+    deadline: float,
+) -> None:
+    """Checks the boundaries between parts. An upload that fails is aborted, so that nothing of it stays.
+
+    Raises PermissionDenied; NotFound objects.no_such_upload; InvalidArgument objects.customer_key_needed.
+    """
+    if not is_screened(context, bucket.name, upload.key, decode_headers(upload.headers)):
+        return
+    if customer_key or _can_be_read(upload):
+        await _admit(context, bucket, upload, _edges(context, bucket, upload, parts, customer_key, deadline), deadline)
+    elif any(left.number + 1 != right.number for left, right in pairwise(parts)):
+        message = "this upload skips part numbers, so the search for card numbers needs its SSE-C key to complete it"
+        raise InvalidArgument("objects.customer_key_needed", message, hint="send the key with this request too")
+
+
+async def screen_neighbours(
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    *,
+    deadline: float,
+) -> None:
+    """Checks the boundaries of consecutive parts while the customer's key is available. Raises as `screen_edges`.
+
+    Call it after a part is committed. Then at least one of two concurrent parts sees the other.
+    """
+    read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
+
+    async def edges(left: PartRow, right: PartRow) -> AsyncIterator[bytes | None]:
+        yield None
+        yield await read(left.number, max(0, left.size - EDGE_BYTES), EDGE_BYTES)
+        yield await read(right.number, 0, EDGE_BYTES)
+        if right.size > EDGE_BYTES:  # a smaller part can only be the last
+            yield None
+
+    for left, right in pairwise(parts):
+        if left.number + 1 == right.number:
+            await _admit(context, bucket, upload, edges(left, right), deadline)
+
+
+async def _admit(
+    context: Context, bucket: BucketRow, upload: UploadRow, edges: AsyncIterator[bytes | None], deadline: float
+) -> None:
+    try:
+        if context.screen is not None:
+            await context.screen.admit_edges(bucket.name, edges)
+    except PermissionDenied:
+        with suppress(DwError):  # what is left is collected as abandoned
+            abort = AbortUpload(bucket=bucket.name, key=upload.key, upload=upload.upload)
+            await context.meta.keyed(abort, deadline=deadline)
+        raise
+
+
+async def read_part(
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    number: int,
+    offset: int,
+    length: int,
+    *,
+    customer_key: bytes = b"",
+    deadline: float,
+) -> bytes:
+    """Returns up to `length` bytes of a part. Raises NotFound objects.no_such_upload."""
+    query = GetPart(
+        bucket=bucket.name, key=upload.key, upload=upload.upload, number=number, offset=offset, length=length
+    )
+    answer = await context.meta.read(query, deadline=deadline)
+    if answer.object is None:
+        raise NotFound("objects.no_such_upload", f"the upload of {bucket.name}/{upload.key} is over")
+    if offset >= answer.object.size:
+        return b""
+    unsealer = Unsealer(context.keys, bucket, upload.key, upload.sealing, customer_key)
+    span = ByteRange(start=offset, end=min(offset + length, answer.object.size))
+    async with aclosing(Reader(context, answer.object, answer, span, unsealer).chunks()) as chunks:
+        return b"".join([chunk async for chunk in chunks])
+
+
+async def _edges(
+    context: Context,
+    bucket: BucketRow,
+    upload: UploadRow,
+    parts: Sequence[PartRow],
+    customer_key: bytes,
+    deadline: float,
+) -> AsyncIterator[bytes | None]:
+    found: dict[int, tuple[bytes | None, ...]] = {}
+    piece = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
+
+    async def read(part: PartRow) -> None:
+        whole = part.size <= 2 * EDGE_BYTES
+        length = part.size if whole else EDGE_BYTES
+        head = await piece(part.number, 0, length)
+        found[part.number] = (head,)
+        if not whole:
+            tail = await piece(part.number, part.size - length, length)
+            found[part.number] = (head, None, tail)
+
+    for at in range(0, len(parts), PARTS_AT_ONCE):
+        some = parts[at : at + PARTS_AT_ONCE]
+        await for_each_concurrent(some, read, at_once=len(some))
+        for part in some:
+            for edge in found.pop(part.number):
+                yield edge
+
+
+def _can_be_read(upload: UploadRow) -> bool:
+    """A client need not show its own key when it completes an upload."""
+    return object_encryption(upload.sealing).mode is not EncryptionMode.CUSTOMER_KEY

@@ -1,0 +1,97 @@
+"""Decides when a group may quiesce, which stops its heartbeats, and resets a replica's timers when it wakes.
+
+A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log.
+Otherwise nobody would notice a lagging member. A follower agrees only at exactly that position. The host does not call
+`tick` on a quiescent group, and watches the leader's liveness itself (`dwd.raft.host.hibernation`).
+
+Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
+on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.
+Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `woken` ends them all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from dwd.base.ids import LogIndex, ReplicaId, Term
+from dwd.raft.core.elect import reset_election_timer
+from dwd.raft.core.quorum import holds_majority
+from dwd.raft.core.state import State
+from dwd.raft.core.status import ProgressState
+from dwd.raft.core.types import Role
+
+
+def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
+    """Returns whether this leader may ask the others to quiesce. `away` holds the members on nodes known to be down,
+    whose return the host will notice. The others must form a quorum.
+    """
+    last = state.log.last_index
+    reads = state.leader_reads
+    if (
+        state.role is not Role.LEADER
+        or not _settled(state)
+        or state.commit < state.term_start
+        or state.configurations.index > state.commit
+        or state.configuration.is_joint
+        or state.transfer is not None
+        or state.tree is not None
+        or reads.joined
+        or reads.waiting
+    ):
+        return False
+    for replica, progress in state.progress.items():
+        if replica in away:
+            continue
+        if progress.state is not ProgressState.REPLICATE or progress.match != last or progress.fetching:
+            return False
+    return holds_majority(state.configurations.halves, lambda voter: voter not in away)
+
+
+def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
+    """Returns whether this follower or learner is at the position that its leader names."""
+    return (
+        state.role is Role.FOLLOWER
+        and state.leader == leader
+        and state.term == term
+        and state.log.last_index == index
+        and _settled(state)
+        and state.offer is None
+        and not state.peer_reads.waiting
+        and not state.peer_reads.joined
+    )
+
+
+def _settled(state: State) -> bool:
+    """Returns whether the whole log is durable, committed and applied, and no work is pending."""
+    last = state.log.last_index
+    return (
+        state.commit == last
+        and state.applied == last
+        and state.log.stable == last
+        and state.doubt is None
+        and state.outbox.is_empty()
+        and not state.outbox.writes
+    )
+
+
+def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
+    """Resumes ticks. A leader sends heartbeats at the next one, and starts a check-quorum period in which the `alive`
+    members count as heard. A follower takes its leader as silent for `silent_ticks`.
+    """
+    timers = state.timers
+    if state.role is Role.LEADER:
+        timers.election = 0
+        timers.heartbeat = state.options.heartbeat_ticks
+        for replica, progress in state.progress.items():
+            if replica in alive:
+                progress.silent_ticks = 0
+            else:
+                progress.unheard(state.options)
+        return
+    reset_election_timer(state)
+    timers.election = silent_ticks
+
+
+def forget_entries(state: State) -> None:
+    """Frees the cached entries. They are read from the log store when needed."""
+    state.log.evict(state.applied, 0)

@@ -1,0 +1,40 @@
+"""Finds the voters that could take over from this leader.
+
+Every choice of a new leader uses `successors`: on shutdown, for a slow disk, for a leader that has lost its vote or
+only stands in for others, and for a voter of higher priority.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.raft.core.progress import Progress
+from dwd.raft.core.state import State
+from dwd.raft.core.status import ProgressState
+from dwd.raft.core.types import Member, MemberRole
+
+
+def may_lead(state: State, member: Member) -> bool:
+    """Returns whether the member is a voter with data, remains a voter, and has a priority above 0."""
+    return member.role is MemberRole.VOTER and member.priority > 0 and member.replica in state.configurations.halves[0]
+
+
+def successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
+    """Yields the voters that may lead, respond, and can catch up from the log. `reluctant` includes those that prefer
+    not to lead.
+    """
+    for member in state.configuration.members:
+        progress = state.progress.get(member.replica)
+        if (
+            progress is not None
+            and may_lead(state, member)
+            and progress.answers(state.options)
+            and (reluctant or not progress.reluctant)
+            and progress.state is not ProgressState.SNAPSHOT
+        ):
+            yield member, progress
+
+
+def furthest(found: Iterator[tuple[Member, Progress]]) -> Member | None:
+    """Returns the member that can take over soonest: the one with the longest log, then the highest priority."""
+    return max(found, key=lambda heir: (heir[1].match, heir[0].priority, heir[0].replica), default=(None, None))[0]

@@ -1,0 +1,92 @@
+"""Detects a slow log disk, by comparing its latency with a limit and with the disks of its peers.
+
+A check runs about once a second over the writes of the last `WINDOW_SECONDS`. One spike is not enough: at least
+`BAD_WRITES_MIN` writes must be slow in `LOOKS_TO_SLOW` consecutive checks. A peer must also be twice as fast, or there
+is no better leader. A disk is healthy again only after `LOOKS_TO_SOUND` good checks, so that leadership does not flap.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import dataclass
+from statistics import median
+
+from dwd.base.ids import NodeId
+
+WINDOW_SECONDS = 10.0
+SAMPLES_MAX = 2_048
+SAMPLES_MIN = 16
+BAD_WRITES_MIN = 3
+HEARD_SECONDS = 5.0
+"""Older reports of peers are ignored."""
+LOOKS_TO_SLOW = 5
+LOOKS_TO_SOUND = 30
+PEERS_FACTOR = 5.0
+"""A disk this many times slower than the median of its peers is slow, whatever the limit."""
+PEERS_FLOOR_SECONDS = 0.1
+"""`PEERS_FACTOR` applies only to writes that take at least this long."""
+BETTER_FACTOR = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiskStatus:
+    """`sync_seconds` is the 99th percentile latency of durable log writes, or None if there were too few."""
+
+    sync_seconds: float | None
+    slow: bool
+
+
+class DiskLatency:
+    """Tracks the log disk's latency. With a `limit_seconds` of 0, the disk never counts as slow."""
+
+    def __init__(self, *, limit_seconds: float) -> None:
+        self._limit = limit_seconds
+        self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
+        self._peers: dict[NodeId, tuple[float, float]] = {}
+        self._looks = 0
+        """The number of consecutive checks that contradict the current status."""
+        self.slow = False
+
+    def note(self, seconds: float, now: float) -> None:
+        """Records the latency of one log write."""
+        self._samples.append((now, seconds))
+
+    def heard(self, node: NodeId, seconds: float, now: float) -> None:
+        """Records the latency that a peer reports."""
+        self._peers[node] = (now, seconds)
+
+    def sync_seconds(self, now: float) -> float | None:
+        """Returns the 99th percentile, lowered until at least BAD_WRITES_MIN writes were that slow."""
+        while self._samples and self._samples[0][0] < now - WINDOW_SECONDS:
+            self._samples.popleft()
+        count = len(self._samples)
+        if count < SAMPLES_MIN:
+            return None
+        ordered = sorted(seconds for _, seconds in self._samples)
+        return ordered[count - max(BAD_WRITES_MIN, -(-count // 100))]
+
+    def judge(self, now: float) -> bool:
+        """Runs one check, and returns whether the status changed."""
+        own = self.sync_seconds(now)
+        self._peers = {node: known for node, known in self._peers.items() if known[0] >= now - HEARD_SECONDS}
+        peers = [seconds for _, seconds in self._peers.values()]
+        against = self._recovered(own, peers) if self.slow else self._is_bad(own, peers)
+        self._looks = self._looks + 1 if against else 0
+        if self._looks < (LOOKS_TO_SOUND if self.slow else LOOKS_TO_SLOW):
+            return False
+        self.slow, self._looks = not self.slow, 0
+        return True
+
+    def status(self, now: float) -> DiskStatus:
+        return DiskStatus(sync_seconds=self.sync_seconds(now), slow=self.slow)
+
+    def _is_bad(self, own: float | None, peers: list[float]) -> bool:
+        if own is None or not peers or not self._limit or min(peers) * BETTER_FACTOR > own:
+            return False
+        return own >= self._limit or (own >= PEERS_FLOOR_SECONDS and own >= PEERS_FACTOR * median(peers))
+
+    def _recovered(self, own: float | None, peers: list[float]) -> bool:
+        if own is None:
+            return True
+        below_peers = not peers or own < max(PEERS_FLOOR_SECONDS, PEERS_FACTOR * median(peers)) / 2
+        return own < self._limit / 2 and below_peers

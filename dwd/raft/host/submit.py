@@ -1,0 +1,43 @@
+"""Submits one proposal to the local leader replica, and records its metrics and spans."""
+
+from __future__ import annotations
+
+import asyncio
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DeadlineExceeded, DwError, NotLeader
+from dwd.raft.core.types import Role
+from dwd.raft.host.engine import Engine
+from dwd.raft.host.persister import Persister
+from dwd.raft.host.proposals import ProposalBody
+from dwd.raft.host.replica import Replica
+from dwd.raft.ports import Applied
+from dwd.raft.telemetry import COMMIT_SECONDS, PROPOSALS_FAILED
+from dwd.runtime.observability import tracing
+
+
+async def submit(
+    replica: Replica, wish: ProposalBody, deadline: float, *, engine: Engine, persister: Persister, clock: Clock
+) -> Applied:
+    """Returns once the proposal is applied. Raises whatever `Host.propose` raises."""
+    group, began = replica.group, clock.monotonic()
+    if replica.soft.role is not Role.LEADER:
+        raise NotLeader(
+            "raft.not_leader", "this node does not lead the group", group=group, leader_node=replica.leadership.node
+        )
+    with tracing.span("raft.commit", group=group) as span:
+        try:
+            if deadline <= began:
+                raise DeadlineExceeded("raft.not_proposed", "the deadline had passed; nothing was changed", group=group)
+            future: asyncio.Future[Applied] = asyncio.get_running_loop().create_future()
+            replica.proposals.add(wish, deadline, future)
+            engine.stir(group)
+            applied = await future
+        except DwError as error:
+            PROPOSALS_FAILED.add(code=error.code)
+            raise
+        COMMIT_SECONDS.record(clock.monotonic() - began)
+        # One write of the log serves many proposals, so its span is made afterwards.
+        if span and (times := persister.written(group, applied.index)) and (write := span.child("device.write_log")):
+            write.began, write.ended = times
+        return applied

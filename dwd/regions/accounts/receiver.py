@@ -1,0 +1,170 @@
+"""Merges the accounts that other regions offer, and makes or deletes buckets as they say."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
+from dwd.base.formats.classification import ALL_BUCKETS, RECORDS_VERSION
+from dwd.base.ids import CONTROL_GROUP, Stamp
+from dwd.base.limits import COMMAND_BYTES_MAX
+from dwd.base.regions import Federation, Region
+from dwd.base.units import KIB
+from dwd.blocks.placement.settings import DEFAULT_PROFILE
+from dwd.meta.client import MetaClient
+from dwd.meta.codec import encode_value
+from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO, PROTECTIONS
+from dwd.meta.core.control.replication.commands import (
+    MERGE_BUCKETS_VERSION,
+    Account,
+    AccountKind,
+    MergeAccount,
+    ReviveBucket,
+    SumAccounts,
+)
+from dwd.net.keys.access_keys import AccessKey, encrypt_secret
+from dwd.net.keys.keyring import Keyring
+from dwd.objects.at_rest import ObjectKeys
+from dwd.regions.accounts import clashes
+from dwd.regions.accounts.messages import AccountsDigest, AskAccounts, OfferAccounts, OfferedAccount
+from dwd.regions.membership.ports import Links
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.worker import Progress
+
+SERVE_SECONDS = 20.0
+MERGES_AT_ONCE = 32
+ACCOUNT_BYTES_MAX = COMMAND_BYTES_MAX - 4 * KIB
+
+_log = structlog.get_logger("dwd.accounts")
+
+
+class AccountReceiver:
+    """Answers `OfferAccounts` on any node. As a `Worker` it settles buckets, on the leader of control.
+
+    `require_confirmed` raises where the objects here may stem from old disks. They then bring no bucket back.
+    """
+
+    name = "accounts.settle"
+    idle_seconds = 10.0
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        ring: Keyring,
+        clock: Clock,
+        require_confirmed: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._meta = meta
+        self._links = links
+        self._require_confirmed = require_confirmed
+        self._ring = ring
+        self._keys = ObjectKeys(ring, meta.view)
+        self._clock = clock
+        self._protections_shown = False
+        links.serve(OfferAccounts, self._offered)
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None or not self._meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        await self._show_protections()
+        failure = None
+        for bucket in (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled:
+            try:
+                await self._settle(federation, bucket)
+            except DwError as error:  # the other buckets need not wait for this one
+                failure = error
+        if failure is not None:
+            raise failure
+        return Progress.IDLE
+
+    async def fetch(self, region: Region) -> None:
+        """Merges all accounts of the region, revocations first. Raises as `Links.ask` does."""
+        for revoked in (True, False):
+            after, more = Stamp(0), True
+            while more:
+                page = await self._links.ask(region, AskAccounts(after=after, revoked=revoked), deadline=self._soon())
+                if page.more and page.until <= after:
+                    raise Corrupt("geo.malformed", f"region {region.name} sends pages that do not advance")
+                await self._merge_page(page.accounts)
+                after, more = page.until, page.more
+
+    async def clashing(self) -> set[str]:
+        """Returns the names under which this region and another have different buckets that both live."""
+        view, unsettled = self._meta.view, (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled
+        own = (one for one in unsettled if one.identity == view.shared_bucket(one.name))
+        ending = {one.name for one in own if self._can_merge() or not one.notes.values(MERGED_INTO)}
+        return {one.name for one in unsettled if clashes.is_clash(view, one)} - ending
+
+    async def _show_protections(self) -> None:
+        """Merges again, once, the protections that arrived before control had the version that goes by them."""
+        active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
+        for account in self._meta.view.unshown_protections() if active and not self._protections_shown else ():
+            await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
+        self._protections_shown = active
+
+    async def _settle(self, federation: Federation, bucket: Account) -> None:
+        view = self._meta.view
+        here = view.shared_bucket(bucket.name)
+        if clashes.is_clash(view, bucket):
+            if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
+                await self._meta.control(command, deadline=self._soon())
+                _log.warning("two regions made a bucket of one name, and the two are one now", bucket=bucket.name)
+        elif bucket.notes.values(LIVE):
+            if not here:
+                await self._merge(OfferedAccount(account=bucket))
+        elif here == bucket.identity and bucket.notes.values(MERGED_INTO):
+            await self._meta.control(clashes.following_merge(view, bucket.name, here), deadline=self._soon())
+        elif here == bucket.identity:
+            await self._require_confirmed()
+            try:
+                await self._meta.delete_bucket(bucket.name, deadline=self._soon())
+            except Conflict as error:
+                if error.code != "objects.bucket_not_empty":
+                    raise
+                _log.warning("a bucket that another region deleted holds objects here, and stays", bucket=bucket.name)
+                await self._meta.control(ReviveBucket(name=bucket.name, identity=here), deadline=self._soon())
+
+    async def _offered(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
+        if sender.witness:
+            raise PermissionDenied("federation.witness", "a witness has no say over users, keys and buckets")
+        await self._merge_page(offer.accounts)
+        return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
+
+    async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
+        """Protections come first, the cluster's before all, so that nobody acts here on what followed them alone."""
+        for rank in range(3):
+            if some := [one for one in page if _rank(one.account.name) == rank]:
+                await for_each_concurrent(some, self._merge, at_once=min(len(some), MERGES_AT_ONCE))
+
+    async def _merge(self, one: OfferedAccount) -> None:
+        """An account that can never be merged is logged and passed over. The digests then go on differing."""
+        account, box = one.account, b""
+        if len(encode_value(one)) > ACCOUNT_BYTES_MAX:
+            _log.error("a bucket's documents are too large to travel; shorten them", bucket=account.name[:64])
+            return
+        if account.kind is AccountKind.BUCKET:
+            box = self._keys.new_bucket_key(account.name)
+        elif one.secret:
+            box = encrypt_secret(self._ring, AccessKey(id=account.name, secret=one.secret))
+        profile = DEFAULT_PROFILE.of(self._meta.view.topology())
+        try:
+            await self._meta.control(MergeAccount(account=account, box=box, profile=profile), deadline=self._soon())
+        except InvalidArgument as error:
+            _log.error("an account of another region was refused", error=str(error))
+
+    def _can_merge(self) -> bool:
+        return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + SERVE_SECONDS
+
+
+def _rank(name: str) -> int:
+    return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith(PROTECTIONS))

@@ -1,0 +1,135 @@
+"""Sends changed accounts to every region that stores objects, revocations first.
+
+Cursors live in memory alone. Digests make up for that: a new leader sends nothing to a region whose digest is its own,
+and everything to one whose digest stays another, as after a return with old disks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation, PermissionDenied
+from dwd.base.ids import CONTROL_GROUP, RegionId, Stamp
+from dwd.base.regions import Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.replication.commands import Account, ListAccounts, SumAccounts
+from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
+from dwd.net.keys.keyring import Keyring
+from dwd.regions.accounts.messages import AccountsPage, AskAccounts, OfferAccounts, OfferedAccount
+from dwd.regions.membership.ports import Links
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+ASK_SECONDS = 30.0
+RETRY_SECONDS = 1.0
+COMPARE_SECONDS = 15.0
+DIFFERENCES_MAX = 3
+"""So many comparisons in a row find the same two digests before all is sent anew."""
+
+_log = structlog.get_logger("dwd.accounts")
+
+
+@dataclass(slots=True)
+class _Follower:
+    """What this leader knows of one region. `cursors` are those of revocations (True) and of the rest."""
+
+    cursors: dict[bool, Stamp] = field(default_factory=dict)
+    due: float = 0.0
+    digests: tuple[bytes, bytes] = (b"", b"")
+    differences: int = 0
+    failing: bool = False
+    task: asyncio.Task[None] | None = None
+
+
+class AccountSender:
+    """Implements `Worker`, on the leader of control. `wake` has its runner call `work` soon."""
+
+    name = "accounts.send"
+    idle_seconds = RETRY_SECONDS
+
+    def __init__(
+        self, *, meta: MetaClient, links: Links, ring: Keyring, clock: Clock, tasks: Tasks, wake: Callable[[], None]
+    ) -> None:
+        self._meta = meta
+        self._links = links
+        self._secrets = ring.for_purpose(PURPOSE)
+        self._clock = clock
+        self._tasks = tasks
+        self._wake = wake
+        self._followers: dict[RegionId, _Follower] = {}
+        links.serve(AskAccounts, self._answer)
+
+    def accounts_changed(self) -> None:
+        """Has every region told at once."""
+        for follower in self._followers.values():
+            follower.due = 0.0
+        self._wake()
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
+            return Progress.IDLE
+        for region in federation.peers() if self._meta.leads(CONTROL_GROUP) else ():
+            follower = self._followers.setdefault(region.number, _Follower())
+            if follower.due <= self._clock.monotonic() and (follower.task is None or follower.task.done()):
+                follower.due = self._clock.monotonic() + COMPARE_SECONDS
+                follower.task = self._tasks.spawn(self._turn(region, follower), name=self.name)
+        return Progress.IDLE
+
+    async def is_equal(self, region: Region, *, deadline: float) -> bool:
+        """Returns whether the region has the same accounts as this one. Raises DwError where it does not answer."""
+        own = await self._meta.read(SumAccounts(), deadline=deadline)
+        return own.digest == (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest
+
+    async def _turn(self, region: Region, follower: _Follower) -> None:
+        try:
+            if not follower.cursors:
+                await self._compare(region, follower)
+            while await self._send(region, follower, revoked=True) or await self._send(region, follower, revoked=False):
+                continue
+            await self._compare(region, follower)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            if not follower.failing:
+                _log.info("accounts wait", region=region.name, error=str(error))
+            follower.due, follower.failing = self._clock.monotonic() + RETRY_SECONDS, True
+        else:
+            follower.failing = False
+            self._wake()
+
+    async def _send(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
+        """Sends a page. Returns whether there are more."""
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        page = await self._answer(region, AskAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked))
+        if page.accounts:
+            await self._links.ask(region, OfferAccounts(accounts=page.accounts), deadline=deadline)
+        follower.cursors[revoked] = page.until
+        return page.more
+
+    async def _answer(self, region: Region, ask: AskAccounts) -> AccountsPage:
+        if region.witness:
+            raise PermissionDenied("federation.witness", "a witness gets no users, keys and buckets")
+        query = ListAccounts(after=ask.after, revoked=ask.revoked)
+        page = await self._meta.read(query, deadline=self._clock.monotonic() + ASK_SECONDS)
+        offered = tuple(map(self._offered, page.accounts, page.boxes))
+        return AccountsPage(accounts=offered, until=page.until, more=page.more)
+
+    async def _compare(self, region: Region, follower: _Follower) -> None:
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        own = await self._meta.read(SumAccounts(), deadline=deadline)
+        digests = (own.digest, (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest)
+        follower.differences = follower.differences + 1 if digests == follower.digests else 1
+        follower.digests = digests
+        if digests[0] == digests[1]:
+            follower.cursors = dict.fromkeys((True, False), own.head)
+        elif follower.differences == DIFFERENCES_MAX:
+            follower.cursors, follower.due = {}, 0.0
+
+    def _offered(self, account: Account, box: bytes) -> OfferedAccount:
+        return OfferedAccount(account=account, secret=decrypt_secret(self._secrets, account.name, box) if box else "")

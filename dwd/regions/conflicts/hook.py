@@ -1,0 +1,89 @@
+"""The merge hook: a webhook gets both sides as JSON, and answers 200 with the bytes that replace them.
+
+Hazard: it may be asked again about the same conflict, after a crash or a write. It must have no effects of its own.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Callable, Sequence
+
+from dwd.base.crdt.register import Register
+from dwd.base.crdt.resolutions import origin_of
+from dwd.base.errors import Conflict, InvariantViolation, NotFound
+from dwd.base.ids import stamp_ms
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.regions import FederationConfig
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.notifications.webhook import HttpPoster, Webhook
+from dwd.regions.conflicts.inbox import id_of, read_side
+from dwd.regions.conflicts.resolution import OpenConflict
+from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, writer_of
+
+MERGED_BYTES_MAX = BLOCK_BYTES
+_PROXY_FORMS = {
+    "a page of HTML": re.compile(rb"(\xef\xbb\xbf)?\s*<(!doctype html|html)", re.IGNORECASE),
+    "gzip": re.compile(rb"\x1f\x8b\x08"),
+}
+
+Webhooks = Callable[[str], Webhook | None]
+
+
+def hook_missing(name: str) -> NotFound:
+    """Returns the error for a hook whose remote this region lacks."""
+    return NotFound(
+        "geo.hook_missing",
+        f"this region has no remote for the merge hook {name[:64]!r}" if name else "the bucket has no merge hook",
+        hint="name it with --hook REMOTE/PATH, after `dwctl remote add` in every region",
+    )
+
+
+async def merge_by(
+    webhooks: Webhooks, name: str, case: OpenConflict, charter: FederationConfig, *, deadline: float
+) -> None:
+    """Replaces both sides with the hook's answer. Raises NotFound, Unavailable without one, and as `OpenConflict`
+    does.
+    """
+    record, webhook = case.record, webhooks(name)
+    if webhook is None:
+        raise hook_missing(name)
+    if record.current is None or record.current_object is None:
+        raise InvariantViolation("a deletion is to be merged", bucket=case.row.name)
+
+    bodies: list[bytes] = []
+
+    async def side(register: Register, row: ObjectRow) -> dict[str, object]:
+        data = await read_side(case.context, case.row, row, SIDE_BYTES_MAX, deadline=deadline)
+        bodies.append(data)
+        headers = decode_headers(row.headers)
+        return {
+            "region": writer_of(register, charter).name,
+            "written_unix_ms": stamp_ms(origin_of(register)),
+            "etag": row.etag,
+            "content_type": headers.content_type,
+            "metadata": dict(headers.user),
+            "tags": dict(headers.tags),
+            "body": base64.b64encode(data).decode(),
+        }
+
+    question = {
+        "bucket": case.row.name,
+        "key": record.key,
+        "id": id_of(record.loser.dot),
+        "current": await side(record.current, record.current_object),
+        "loser": await side(record.loser, record.loser_row),
+    }
+    merged = await HttpPoster().ask(webhook, json.dumps(question).encode(), bytes_max=MERGED_BYTES_MAX)
+    _require_merge(webhook, merged, bodies)
+    await case.keep_merged(merged, record.current_object, deadline=deadline)
+
+
+def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
+    """Keeps a proxy's login page, or an answer that was compressed on the way, from replacing the object."""
+    for form, start in _PROXY_FORMS.items():
+        if start.match(answer) and not any(map(start.match, sides)):
+            message = f"webhook {webhook.name} answered with {form}, which neither side is"
+            raise Conflict("notifying.webhook_declined", message, hint="check the proxies in front of the hook")

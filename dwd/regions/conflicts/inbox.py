@@ -1,0 +1,113 @@
+"""Finds conflict records and reads their sides. Any node can: it asks the shards."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from contextlib import aclosing
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import Stamp
+from dwd.base.versions import DISPLACED
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.replication.conflict_commands import (
+    DECISIONS_MAX,
+    ConflictCount,
+    ConflictDecision,
+    ConflictRecord,
+    ConflictsAnswer,
+    ConflictsPage,
+    CountConflicts,
+    GetDecisions,
+)
+from dwd.meta.core.shard.replication.conflict_resolution import changed, no_such_conflict
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.at_rest import Unsealer
+from dwd.objects.context import Context
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.read import BLOCKS_PER_LOOK, Reader
+from dwd.regions.conflicts.strategies import needs_customer_key
+
+_ID = re.compile(r"[0-9a-f]{1,15}")
+
+
+def id_of(dot: int) -> str:
+    """Returns what operators call a write, in every region alike."""
+    return f"{dot:x}"
+
+
+def dot_of(text: str) -> Stamp:
+    """Undoes `id_of`. Raises InvalidArgument."""
+    if not _ID.fullmatch(text):
+        raise InvalidArgument("geo.conflict_id", f"{text[:32]!r} names no write", hint="see `dwctl geo conflict show`")
+    return Stamp(int(text, 16))
+
+
+async def counts(meta: MetaClient, *, deadline: float) -> list[ConflictCount]:
+    """Returns the buckets that have open records, by name."""
+    records, sizes = Counter[str](), Counter[str]()
+    for group in meta.shards():
+        for one in (await meta.read_group(group, CountConflicts(), deadline=deadline)).buckets:
+            records[one.bucket] += one.records
+            sizes[one.bucket] += one.bytes
+    return [ConflictCount(bucket=bucket, records=records[bucket], bytes=sizes[bucket]) for bucket in sorted(records)]
+
+
+async def page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> ConflictsAnswer:
+    """Returns a page over all shards that hold the bucket."""
+    pages = [await meta.read_group(group, query, deadline=deadline) for group in meta.holders(query.bucket)]
+    records = sorted((one for page in pages for one in page.records), key=lambda one: (one.key, -one.loser.dot))
+    cut_short = [len(page.records) for page in pages if page.more]
+    limit = min((query.limit, *cut_short))
+    return ConflictsAnswer(records=tuple(records[:limit]), more=bool(cut_short) or len(records) > limit)
+
+
+async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float) -> ConflictRecord:
+    """Returns the record of that write, or without one the key's only record. Raises NotFound, InvalidArgument."""
+    query = ConflictsPage(bucket=bucket, after_key=key, after_dot=DISPLACED - 1 if dot is None else dot + 1, limit=2)
+    answer = await meta.read_key(bucket, key, query, deadline=deadline)
+    found = [one for one in answer.records if one.key == key and dot in {None, one.loser.dot}]
+    if not found:
+        raise no_such_conflict(bucket)
+    if len(found) > 1:
+        hint = f"name one with --id: `dwctl geo conflict list {bucket}` shows them"
+        raise InvalidArgument("geo.several_conflicts", "the key has several conflicts", hint=hint)
+    return found[0]
+
+
+async def decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[ConflictDecision]:
+    """Returns the latest decisions of this region, the newest first."""
+    found: list[ConflictDecision] = []
+    for group in meta.holders(bucket):
+        found += (await meta.read_group(group, GetDecisions(bucket=bucket), deadline=deadline)).decisions
+    return sorted(found, key=lambda one: -one.decided)[:DECISIONS_MAX]
+
+
+def unsealer_of(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
+    """Returns the keys of one side. Raises InvalidArgument geo.conflict_customer_key, and as `ObjectKeys` does."""
+    if needs_customer_key(side):
+        raise InvalidArgument(
+            "geo.conflict_customer_key",
+            "the object is encrypted with a key that only its client has",
+            hint="let the client copy the current object, then resolve with --keep loser",
+        )
+    return Unsealer(context.keys, row, side.key, side.sealing, b"")
+
+
+async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> Reader:
+    """Opens the first `length` bytes of one side. Raises Conflict where it has changed, and as `unsealer_of` does."""
+    unsealer, end = unsealer_of(context, row, side), min(length, side.size)
+    query = GetObject(bucket=row.name, key=side.key, version=side.version, length=end, limit=BLOCKS_PER_LOOK)
+    answer = await context.meta.read(query, deadline=deadline)
+    if answer.object != side:
+        raise changed()
+    return Reader(context, side, answer, ByteRange(start=0, end=end), unsealer)
+
+
+async def read_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> bytes:
+    """Returns what `open_side` opens."""
+    reader = await open_side(context, row, side, length, deadline=deadline)
+    async with aclosing(reader.chunks()) as chunks:
+        return b"".join([bytes(chunk) async for chunk in chunks])

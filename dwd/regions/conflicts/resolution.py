@@ -1,0 +1,129 @@
+"""Resolves a conflict as an operator or a strategy has decided. Each resolution ends in one CloseConflict."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+import structlog
+
+from dwd.base.conflict_keys import conflict_suffix
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.regions import FederationConfig
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, ConflictRecord, Keep, MergedObject
+from dwd.meta.core.shard.replication.conflict_resolution import changed
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.at_rest import object_encryption, owner_of, protect
+from dwd.objects.bodies import GivenBody
+from dwd.objects.content_checks import validated
+from dwd.objects.context import Context, lock_for
+from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
+from dwd.objects.core.names import NEW_KEY
+from dwd.objects.encryption import NOT_ENCRYPTED
+from dwd.objects.upload import Target, Upload
+from dwd.objects.values import ObjectHeaders, as_copied
+from dwd.regions.conflicts.inbox import id_of, unsealer_of
+from dwd.regions.conflicts.strategies import writer_of
+from dwd.runtime.observability.metrics import Audience, counter
+
+_RESOLVED = counter(
+    "dwd.conflicts.resolved",
+    "Conflicts that were closed, by what was kept",
+    "{conflict}",
+    labels=("kept",),
+    needed_by=Audience.OWNERS,
+)
+_log = structlog.get_logger("dwd.conflicts")
+
+
+def usual_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
+    """Returns a suffix that no other record of the key has."""
+    return conflict_suffix(writer_of(record.loser, charter).name, record.loser.dot)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OpenConflict:
+    """A conflict record as it was read, and who resolves it. Every method raises the errors of CloseConflict."""
+
+    context: Context
+    row: BucketRow
+    record: ConflictRecord
+    who: str
+    automatic: bool = False
+
+    async def keep_one(self, keep: Keep, *, deadline: float) -> None:
+        """Keeps either the current or the conflicting version."""
+        await self._close(self._command(keep), deadline)
+
+    async def keep_both(self, suffix: str, *, deadline: float) -> None:
+        """Moves the conflicting version to a new key. It copies no block, and re-encrypts only key-bound data."""
+        meta, bucket, lost = self.context.meta, self.row.name, self.record.loser_row
+        key = lost.key + suffix
+        NEW_KEY.check(key)
+        if meta.view.group_of(bucket, key) != meta.view.group_of(bucket, lost.key):
+            raise InvalidArgument(
+                "geo.conflict_other_shard",
+                "the key with that suffix belongs to another shard",
+                hint="choose another --suffix, or save the loser with `dwctl geo conflict get`",
+            )
+        sealing = unsealer_of(self.context, self.row, lost).sealing_for(key)
+        query = GetObject(bucket=bucket, key=lost.key, version=lost.version, limit=1)
+        inline = (await meta.read(query, deadline=deadline)).inline
+        if inline is not None:
+            sealer = self.context.keys.bucket(self.row).inline
+            inline = sealer.seal(sealer.open(inline, context=owner_of(bucket, lost.key)), context=owner_of(bucket, key))
+        await self._close(replace(self._command(Keep.BOTH, suffix=suffix), inline=inline, sealing=sealing), deadline)
+
+    async def keep_merged(self, data: bytes, like: ObjectRow, *, deadline: float) -> None:
+        """Replaces both sides with at most one block of bytes, described and encrypted `like` one of them."""
+        context, row, key = self.context, self.row, self.record.key
+        said, encryption = decode_headers(like.headers), object_encryption(like.sealing)
+        headers = replace(as_copied(said), access=said.access, kms=said.kms)
+        body = await validated(context, row, key, headers, GivenBody(data), deadline=deadline)
+        protection = protect(context.keys, row, key, None if encryption == NOT_ENCRYPTED else encryption, headers)
+        upload = Upload(context, Target(row, key), protection.packer, deadline=deadline)
+        stored = await upload.run(body)
+        inline, sealing = protection.seal(stored.inline)
+        (block,) = stored.blocks or (None,)
+        merged = MergedObject(size=stored.size, etag=stored.etag, headers=encode_headers(headers), block=block)
+        command = replace(self._command(Keep.MERGED, headers=headers), merged=merged, inline=inline, sealing=sealing)
+        await upload.named_by(self._close(command, deadline))
+
+    def _command(self, keep: Keep, *, suffix: str = "", headers: ObjectHeaders | None = None) -> CloseConflict:
+        """The lock is that of the written version, whose headers default to those of the conflicting version."""
+        tags = (headers or decode_headers(self.record.loser_row.headers)).tags
+        return CloseConflict(
+            bucket=self.row.name,
+            key=self.record.key,
+            bucket_epoch=self.row.epoch,
+            versioning=self.row.versioning,
+            dot=self.record.loser.dot,
+            seen=self.record.seen,
+            keep=keep,
+            suffix=suffix,
+            who=self.who,
+            automatic=self.automatic,
+            lock=lock_for(self.context, self.row, self.record.key + suffix, replace(DEFAULT, tags=tags)),
+        )
+
+    async def _close(self, command: CloseConflict, deadline: float) -> Receipt:
+        room = await self.context.quotas.room_for(self.row, command.key, resolving=True, deadline=deadline)
+        try:
+            receipt = await self.context.meta.keyed(replace(command, room=room), deadline=deadline)
+        except Conflict as error:
+            if error.code == "meta.bucket_stale":
+                raise changed() from error
+            raise
+        kept = command.keep.name.lower()
+        _RESOLVED.add(kept=kept)
+        _log.info(
+            "conflict resolved",
+            bucket=command.bucket,
+            object=command.key,
+            id=id_of(command.dot),
+            kept=kept,
+            who=self.who,
+        )
+        return receipt

@@ -1,0 +1,109 @@
+"""What a bucket's strategy wants done about a conflict record, and which region does it. Nothing here has effects.
+
+Invariant: rulings come to an end. One by priority raises the priority of what the key holds, or replaces a write that
+can never return; one by merge closes a record and opens none.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import assert_never
+
+from dwd.base.crdt.clock import region_of
+from dwd.base.crdt.register import Register
+from dwd.base.crdt.resolutions import origin_of
+from dwd.base.ids import stamp_ms
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.replication import Replication, Strategy
+from dwd.base.units import DAY_MS, MIB
+from dwd.base.versions import Versioning
+from dwd.meta.core.shard.replication.conflict_commands import ConflictRecord, Keep
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.objects.at_rest import object_encryption
+from dwd.objects.core.headers import decode_more
+from dwd.objects.encryption import EncryptionMode
+
+SIDE_BYTES_MAX = 1 * MIB
+"""Larger objects are not sent to a merge hook."""
+_CUSTOMER_KEY = "only its client has the key to it"
+_VERSIONED = "the bucket has kept versions since"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """What is kept, and from when on. With None the record stays open. `words` tell an operator."""
+
+    keep: Keep | None = None
+    due_unix_ms: int = 0
+    words: str
+
+
+def resolver_region(charter: FederationConfig, settings: Replication) -> Region | None:
+    """Returns the one region that carries the strategy out: the oldest active one that holds the bucket."""
+    return next((one for one in charter.regions if one.state is RegionState.ACTIVE and settings.holds_all(one)), None)
+
+
+def plan_for(  # noqa: PLR0911 - a table
+    record: ConflictRecord, settings: Replication, charter: FederationConfig, versioning: Versioning
+) -> Plan:
+    """Returns what the bucket's strategy wants done. Raises NotFound for a region that the charter lacks yet."""
+    if record.loser.is_unvoted:
+        return Plan(words="needs an operator: old disks took it without a vote")
+    if record.is_early:
+        return Plan(words="waits for the winner to arrive")
+    due_unix_ms = stamp_ms(record.recorded) + settings.conflict_keep_days * DAY_MS
+    expiry = Plan(keep=Keep.CURRENT, due_unix_ms=due_unix_ms, words="expires")
+    rival = None if record.is_overtaken else record.current
+    versioned = versioning is Versioning.ENABLED or record.has_later_version
+    match settings.strategy:
+        case Strategy.LAST_WRITER:
+            return expiry
+        case Strategy.MANUAL:
+            return Plan(words="needs an operator")
+        case Strategy.KEEP_ALL:
+            if record.is_loser_deleted:
+                return Plan(words="needs an operator: it was deleted or has expired")
+            return _unless(_CUSTOMER_KEY if needs_customer_key(record.loser_row) else "", Keep.BOTH, "gets its own key")
+        case Strategy.PRIORITY:
+            if rival is None or not (record.is_current_overtaken or _outranks(record.loser, rival, charter)):
+                return expiry
+            return _unless(_VERSIONED if versioned else "", Keep.LOSER, "takes the winner's place")
+        case Strategy.MERGE:
+            obstacle = "the key was written or deleted since" if rival is None else against_merging(record)
+            return _unless(_VERSIONED if versioned else obstacle, Keep.MERGED, "goes to the merge hook")
+        case _:
+            assert_never(settings.strategy)
+
+
+def against_merging(record: ConflictRecord) -> str:
+    """Returns why the sides cannot go to a merge hook, or nothing."""
+    if record.current_object is None:
+        return "it lost to a deletion"
+    sides = (record.loser_row, record.current_object)
+    if any(map(needs_customer_key, sides)):
+        return _CUSTOMER_KEY
+    if any(side.size > SIDE_BYTES_MAX for side in sides):
+        return "a side is too large for the hook"
+    if len({(decode_more(side.headers).access, object_encryption(side.sealing)) for side in sides}) > 1:
+        return "the sides differ in access or encryption"
+    return ""
+
+
+def needs_customer_key(row: ObjectRow) -> bool:
+    """Returns whether the cluster cannot open the object by itself."""
+    return object_encryption(row.sealing).mode is EncryptionMode.CUSTOMER_KEY
+
+
+def writer_of(register: Register, charter: FederationConfig) -> Region:
+    """Returns the region in which a client wrote what the register holds. Raises NotFound."""
+    return charter.numbered(region_of(origin_of(register)))
+
+
+def _unless(obstacle: str, keep: Keep, words: str) -> Plan:
+    return Plan(words=f"needs an operator: {obstacle}") if obstacle else Plan(keep=keep, words=words)
+
+
+def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
+    """A retracted ruling counts as its winner, which thus gets its place back."""
+    ours, theirs = ((writer_of(one, charter).priority, origin_of(one), not one.deleted) for one in (loser, rival))
+    return ours > theirs

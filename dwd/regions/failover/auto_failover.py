@@ -1,0 +1,98 @@
+"""Readmits a fenced region without an operator, and fails a lost one over if automatic failover is on."""
+
+from __future__ import annotations
+
+from dwd.base.failovers import Failover, FailoverKind
+from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.core.control.queries import GetTopology
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.core import transitions
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.replication.anti_entropy import SyncCheck
+from dwd.regions.replication.object_replicator import SENT_UNCOUNTED
+from dwd.runtime.worker import Progress
+
+_EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
+
+
+class AutoFailover:
+    """Implements `Worker`. It runs on the leader of the control group."""
+
+    name = "failover.warden"
+    idle_seconds = 1.0
+
+    def __init__(self, parts: FailoverContext) -> None:
+        self._parts = parts
+        self._epoch = 0
+        self._marks: dict[tuple[RegionId, RegionId], int] = {}
+        """How far each region must have delivered to another before this one opens under that epoch."""
+        self._proofs: dict[RegionId, SyncCheck] = {}
+
+    async def work(self) -> Progress:
+        parts = self._parts
+        federation = parts.meta.view.federation()
+        if federation is None or not parts.meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        if federation.own.state is RegionState.FENCED:
+            await self._count(federation)
+            await self._come_back(federation)
+        elif transitions.may_fence_unasked(federation.charter, parts.clock.unix_ms()):
+            matrix = await parts.matrix()
+            for region in federation.peers():
+                if region.takes_writes and matrix.should_take_over(region):
+                    await self._take_over(matrix, region)
+        return Progress.IDLE
+
+    async def _count(self, federation: Federation) -> None:
+        """Corrects the RPO of the failover. Once the senders have stopped waiting for that, it stays not known."""
+        parts, charter = self._parts, federation.charter
+        if (record := federation.uncounted_fence()) is None:
+            return
+        target = charter.numbered(record.target)
+        found = await parts.gate.standing(charter, federation.own, target, without_accounts=True)
+        risk = transitions.risk_of(record, found.arrears, parts.clock.unix_ms())
+        if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
+            await parts.change(lambda newest: transitions.corrected(newest, record.name, risk))
+
+    async def _come_back(self, federation: Federation) -> None:
+        """Opens this region once backlogs are empty and the trees agree. Backlogs miss what old disks have lost.
+
+        Dead letters do not block this. They stay listed here until an operator has dealt with them.
+        """
+        parts, own = self._parts, federation.own
+        if own.epoch != self._epoch:
+            self._epoch, self._marks, self._proofs = own.epoch, {}, {}
+        peers = [one for one in federation.peers() if one.state in _EXCHANGING]
+        settled = bool(peers)
+        for source, target in (way for peer in peers for way in ((own, peer), (peer, own))):
+            mark = self._marks.get((source.number, target.number), 0)
+            found = await parts.gate.standing(federation.charter, source, target, mark=mark, without_parked=True)
+            self._marks[source.number, target.number] = found.mark
+            settled = settled and found.is_settled
+        for peer in peers:
+            proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
+            settled = settled and await parts.anti_entropy.prove(own, peer, proof)
+        if settled:
+            await parts.change(lambda charter: transitions.readmit(charter, own, parts.clock.unix_ms()))
+
+    async def _take_over(self, matrix: Matrix, lost: Region) -> None:
+        own, now = matrix.federation.own, self._parts.clock.unix_ms()
+        record = Failover(
+            name=f"{own.name}/auto{matrix.federation.charter.revision}",
+            manner=FailoverKind.AUTOMATIC,
+            source=lost.number,
+            target=own.number,
+            by=f"region {own.name}",
+            reason=f"{len(matrix.observations(lost))} of {len(matrix.names)} regions did not hear it",
+            began_unix_ms=now,
+            silent_ms=matrix.silent_ms(lost),
+            risk=matrix.risk(lost, own),
+        )
+
+        def amend(charter: FederationConfig) -> FederationConfig:
+            due = transitions.may_fence_unasked(charter, now) and charter.numbered(lost.number) == lost
+            return transitions.fence(charter, record) if due else charter
+
+        if transitions.record_of(await self._parts.change(amend), record.name) is not None:
+            await self._parts.finish(record.name)

@@ -1,0 +1,105 @@
+"""The dependencies and steps that the failover jobs and `AutoFailover` share."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
+from dwd.base.failovers import Failover
+from dwd.base.regions import FederationConfig, Region
+from dwd.meta.client import MetaClient
+from dwd.regions.failover import isolation
+from dwd.regions.failover.core import transitions
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.reports import is_majority
+from dwd.regions.failover.region_prober import RegionProber
+from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.membership.config_paxos import STEP_SECONDS, ConfigPaxos
+from dwd.regions.replication.anti_entropy import AntiEntropy
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.observability.metrics import Audience, histogram
+
+CHANGE_SECONDS = 20.0
+
+_RTO = histogram(
+    "dwd.failover.rto",
+    "Recovery times of the failovers that this node finished, by manner",
+    labels=("manner",),
+    needed_by=Audience.AUDITORS,
+)
+_log = structlog.get_logger("dwd.failover")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailoverContext:
+    """Each node has one. Every method raises as `ConfigPaxos.change` does."""
+
+    meta: MetaClient
+    paxos: ConfigPaxos
+    gate: WriteGate
+    prober: RegionProber
+    anti_entropy: AntiEntropy
+    clock: Clock
+
+    def soon(self) -> float:
+        """Returns the deadline of one change."""
+        return self.clock.monotonic() + CHANGE_SECONDS
+
+    async def charter(self) -> FederationConfig:
+        """Returns the newest federation config that this region has."""
+        return (await self.paxos.federation(deadline=self.soon())).charter
+
+    async def matrix(self) -> Matrix:
+        """Returns what this region knows of the health of all."""
+        deadline = self.soon()
+        return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.outlook(deadline=deadline))
+
+    async def change(
+        self, amend: Callable[[FederationConfig], FederationConfig], *, without: int = 0
+    ) -> FederationConfig:
+        """Changes the federation config."""
+        return await self.paxos.change(amend, without=without, deadline=self.soon())
+
+    async def finish(self, name: str, *, without: int = 0) -> Failover:
+        """Puts a switch in force in the regions that it opens, and returns its record with the time that all took."""
+        charter = await self.charter()
+        record = transitions.require_wanted(charter, name)
+        source, target = charter.numbered(record.source), charter.numbered(record.target)
+        await self.gate.standing(charter, target)
+        if source.takes_writes:
+            with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it learns the config
+                await self.gate.standing(charter, source)
+        now = self.clock.unix_ms()
+        charter = await self.change(lambda newest: transitions.measured(newest, name, now), without=without)
+        record = transitions.require_wanted(charter, name)
+        _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
+        _log.warning("clients were moved", failover=name, source=source.name, target=target.name, by=record.by)
+        return record
+
+    async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:
+        """Returns once a fenced region acknowledges no write, whether or not it has heard of its fence.
+
+        Regions that know of the fence renew no lease. So the wait begins when the others are too few to renew it.
+        Raises Unavailable until then.
+        """
+        federation = await self.paxos.federation(deadline=self.soon())
+        unaware: list[str] = []
+
+        async def tell(region: Region) -> None:
+            try:
+                await self.paxos.greet(region, federation.charter, deadline=self.clock.monotonic() + STEP_SECONDS)
+            except DwError:
+                unaware.append(region.name)
+
+        others = [one for one in federation.others() if one.number != fenced.number]
+        await for_each_concurrent(others, tell, at_once=len(others))
+        if is_majority(len(unaware), len(federation.others())):
+            message = f"these regions may still renew the lease of {fenced.name}: {', '.join(sorted(unaware))}"
+            raise Unavailable("failover.lease_renewable", message, hint="see `dwctl region health`")
+        await asyncio.sleep((lease_ms + isolation.CLOCKS_APART_MS) / 1000)

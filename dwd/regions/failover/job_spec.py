@@ -1,0 +1,135 @@
+"""The arguments and plan details of region jobs, and the checks that their plans share."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import asdict, dataclass
+
+from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.failovers import Failover, FailoverKind
+from dwd.base.ids import RegionId, job_name
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.units import first_few, format_bytes
+from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.core.health_matrix import Matrix, Partition
+from dwd.regions.failover.messages import RegionStanding
+
+REGION, TO, REASON = "region", "to", "reason"
+REASON_CHARACTERS_MAX = 200
+STAYS_BEHIND = (
+    "these do not follow the clients: bucket notifications, API tokens, operators, compliance frameworks, settings, "
+    "backup policies"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailoverSpec:
+    """The details of a plan."""
+
+    source: RegionId
+    target: RegionId
+    without: int = 0
+    """A region whose vote does not count."""
+    forced: bool = False
+
+    def encoded(self) -> bytes:
+        """Returns it as `JobPlan.details`."""
+        return json.dumps(asdict(self), sort_keys=True).encode()
+
+    def record(self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0) -> Failover:
+        """Returns the failover record for this spec. Plans test their transitions with an unnamed one."""
+        return Failover(
+            name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
+        )
+
+
+def spec_of(job: RunningJob) -> FailoverSpec:
+    """Returns the spec in the job's confirmed plan."""
+    return FailoverSpec(**json.loads(job.plan.details))
+
+
+async def new_record(parts: FailoverContext, job: RunningJob, manner: FailoverKind) -> Failover:
+    """Returns the job's record, as it would be if it began now."""
+    own = (await parts.paxos.federation(deadline=parts.soon())).own
+    row = (await parts.meta.read(GetJob(job=job.id), deadline=parts.soon())).job
+    name, by = f"{own.name}/{job_name(job.id)}", "" if row is None else row.asked_by
+    return spec_of(job).record(
+        manner, name=name, by=by, reason=job.arguments.get(REASON, ""), now=parts.clock.unix_ms()
+    )
+
+
+def region_in(charter: FederationConfig, arguments: Mapping[str, str], *optional: str) -> Region:
+    """Returns the region that the job is about. Raises InvalidArgument, NotFound."""
+    if REGION not in arguments or set(arguments) - {REGION, *optional}:
+        raise InvalidArgument("job.arguments", f"the job takes these arguments: {', '.join((REGION, *optional))}")
+    reason = arguments.get(REASON, "")
+    if len(reason) > REASON_CHARACTERS_MAX or not reason.isprintable():
+        raise InvalidArgument("job.arguments", f"a reason is one line of at most {REASON_CHARACTERS_MAX} characters")
+    return charter.named(arguments[REGION])
+
+
+def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> Region:
+    """Returns the region that was named, else the best. Raises InvalidArgument, NotFound, SafetyRefused."""
+    target = matrix.federation.charter.named(arguments[TO]) if TO in arguments else matrix.stand_in(source)
+    if target == source:
+        raise InvalidArgument("job.arguments", f"region {source.name} cannot take its own place")
+    if target is None:
+        message = f"no active region that answers can take the clients of {source.name}"
+        hint = "see `dwctl region health`; `failover region --unplanned --to NAME --force` opens a closed one"
+        raise SafetyRefused("failover.no_target", message, hint=hint)
+    return target
+
+
+def unserved(charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()) -> tuple[str, ...]:
+    """Returns a warning about buckets that the target does not hold, and strong ones in which it has no vote."""
+    names = sorted({*unheld, *charter.strong_only_in(source, but_not=target)})
+    return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
+
+
+def successors_of(charter: FederationConfig, region: Region) -> list[Region]:
+    """Returns the regions that must have all the data of one that leaves."""
+    return [one for one in charter.stand_ins(region) if one.state is RegionState.ACTIVE]
+
+
+def lacking(found: RegionStanding) -> str:
+    """Returns in words what has not arrived."""
+    arrears = found.arrears
+    if not arrears.operations:
+        return "some users, keys or buckets" if found.accounts_differ else "nothing"
+    parked = f", {arrears.parked} refused as dead letters" if arrears.parked else ""
+    return f"{changes(arrears.operations, arrears.bytes)}{parked}"
+
+
+def changes(count: int, size: int) -> str:
+    """Returns an amount of changes in words."""
+    return f"{count} change{'' if count == 1 else 's'} ({format_bytes(size)})"
+
+
+def await_catching_up(region: Region) -> str:
+    """Returns the advice for a region on old disks."""
+    return f"wait for the event `region.caught_up` (`dwctl events` in {region.name})"
+
+
+def overridden(code: str, danger: str, advice: str, *, force: bool) -> str:
+    """Returns the danger as a warning. Raises SafetyRefused without `force`."""
+    if not force:
+        raise SafetyRefused(code, danger, hint=f"{advice}, or accept that with --force")
+    return danger
+
+
+async def lone_decision(parts: FailoverContext, lost: Region, *, force: bool) -> tuple[str, ...]:
+    """Returns a warning where a majority exists only if `lost` does not count. Raises SafetyRefused, Unavailable."""
+    matrix = await parts.matrix()
+    if matrix.partition() is not Partition.SPLIT or lost.name not in matrix.out_of_reach():
+        try:
+            await parts.change(lambda charter: charter)
+        except Unavailable as error:
+            if error.code != "federation.no_quorum" or len(matrix.names) % 2:  # one voter less would not help then
+                raise
+        else:
+            return ()
+    danger = f"there is no majority without {lost.name}; if it lives and is told the same, the federation splits in two"
+    return (overridden("failover.no_majority", danger, f"wait for {lost.name}", force=force),)

@@ -1,0 +1,20 @@
+"""All kinds of jobs about regions."""
+
+from __future__ import annotations
+
+from dwd.meta.jobs.kinds import JobKind
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.planned import NAMES, PlannedKind
+from dwd.regions.failover.removal import RegionRemoveKind
+from dwd.regions.failover.seed_job import SeedKind
+from dwd.regions.failover.unplanned import FenceKind
+
+
+def failover_kinds(parts: FailoverContext) -> tuple[JobKind, ...]:
+    """Returns one of each."""
+    return (
+        *(PlannedKind(parts, manner) for manner in NAMES),
+        FenceKind(parts),
+        RegionRemoveKind(parts),
+        SeedKind(parts),
+    )

@@ -1,0 +1,217 @@
+"""Probes the other regions, and stores all their reports in the control group.
+
+Only the control group's leader probes, so a link costs the same however many nodes there are. Any node answers, with a
+linearizable read of that group. So a region that has lost its quorum is as silent as a dead one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.codec import decode_value, encode_value
+from dwd.meta.core.control.replication.commands import GetCharter, GetOutlook, KeepOutlook
+from dwd.meta.core.control.replication.federation_config import federation_of
+from dwd.regions.failover import isolation
+from dwd.regions.failover.core.health_matrix import Matrix, Partition
+from dwd.regions.failover.core.phi import Detector
+from dwd.regions.failover.core.reports import (
+    FRESH_MS,
+    RENEW_MS,
+    Arrears,
+    Observation,
+    Outlook,
+    RegionReport,
+    total_backlog,
+)
+from dwd.regions.failover.messages import Probe
+from dwd.regions.membership.admission import admitted
+from dwd.regions.membership.ports import Audience as Askers
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.anti_entropy import AntiEntropy
+from dwd.regions.replication.lag_watch import REST_SECONDS_MAX, LagWatch
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.observability.metrics import Audience, Reading, gauge
+from dwd.runtime.worker import Progress
+
+PROBE_SECONDS = 2.0
+ANSWER_SECONDS = 3.0
+
+_HEALTH = gauge(
+    "dwd.region.health",
+    "1 for the health and state of each region",
+    "{region}",
+    labels=("region", "health", "state"),
+    needed_by=Audience.ON_CALL,
+)
+_PHI = gauge(
+    "dwd.region.phi",
+    "Suspicion that a region is down; from 8 on it counts as not heard",
+    "{phi}",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
+_PARTITION = gauge(
+    "dwd.region.partition",
+    "1 for the kind of partition that this region sees",
+    "{partition}",
+    labels=("kind",),
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.failover")
+
+
+class RegionProber:
+    """Implements `Worker`. `latest` is its last result, and None unless this node leads the control group."""
+
+    name = "failover.lookout"
+
+    def __init__(
+        self, *, meta: MetaClient, links: Links, lag: LagWatch, anti_entropy: AntiEntropy, clock: Clock
+    ) -> None:
+        self._meta = meta
+        self._links = links
+        self._lag = lag
+        self._anti_entropy = anti_entropy
+        self._clock = clock
+        self._detectors: dict[RegionId, Detector] = {}
+        self._missing: tuple[RegionId, ...] = ()
+        self._seen = self._kept = Outlook()
+        self.latest: Matrix | None = None
+        self.idle_seconds = PROBE_SECONDS
+        links.serve(Probe, self._answer)
+
+    async def outlook(self, *, deadline: float) -> Outlook:
+        """Returns the reports stored in the control group. Raises as `MetaClient` does."""
+        row = await self._meta.read(GetOutlook(), deadline=deadline)
+        return replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
+
+    @contextmanager
+    def exported(self) -> Iterator[None]:
+        """Exports the gauges while the context is open."""
+        with ExitStack() as stack:
+            stack.callback(_HEALTH.watch(lambda: _healths(self.latest)))
+            stack.callback(_PHI.watch(lambda: _phis(self.latest)))
+            stack.callback(_PARTITION.watch(lambda: _partitions(self.latest)))
+            yield
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None or federation.own.state is RegionState.REMOVED or not self._meta.leads(CONTROL_GROUP):
+            self.latest = None
+            return Progress.IDLE
+        if self.latest is None or abs(self._clock.unix_ms() - self._seen.now_unix_ms) > FRESH_MS:
+            self._seen, self._kept, self._detectors = await self.outlook(deadline=self._soon()), Outlook(), {}
+        seen = self._seen = await self._look(federation)
+        before, self.latest = self.latest, Matrix(federation, seen)
+        if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
+            _log.warning("the partition of regions changed", kind=kind.value, out_of_reach=self.latest.out_of_reach())
+        is_due = self._lease_ms(federation) or abs(seen.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
+        if is_due or seen.gist() != self._kept.gist():
+            await self._meta.control(KeepOutlook(outlook=encode_value(seen)), deadline=self._soon())
+            self._kept = seen
+        return Progress.IDLE
+
+    async def _look(self, federation: Federation) -> Outlook:
+        own, others = federation.own.number, federation.others()
+        reports = {one.region: one for one in self._seen.reports}
+        observations: dict[RegionId, Observation] = {}
+        began_unix_ms, lease_ms = self._clock.unix_ms(), self._lease_ms(federation)
+        request = Probe(missing=self._missing, epoch=federation.own.epoch if lease_ms else 0)
+
+        async def probe(region: Region) -> None:
+            observations[region.number], told = await self._probe(region, request, self._detector(own, region.number))
+            for one in told:
+                known = reports.get(one.region)
+                if known is None or one.region == region.number or one.at_unix_ms > known.at_unix_ms:
+                    reports[one.region] = one
+
+        await for_each_concurrent(others, probe, at_once=len(others))
+        self._missing = tuple(sorted(number for number, one in observations.items() if one.trouble))
+        now = self._clock.unix_ms()
+        for peer in () if federation.own.witness else federation.peers():
+            if not observations[peer.number].hears:
+                self._anti_entropy.doubt(peer.number)
+        healing = self._anti_entropy.is_healing
+        mine = tuple(
+            replace(observations[one.number], arrears=self._arrears(one), healing=healing(one.number)) for one in others
+        )
+        promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
+        report = RegionReport(region=own, at_unix_ms=now, observations=mine, lease_ms=promised_ms)
+        before = None if report.has_majority() else self._seen.by(own)
+        reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
+        members = federation.charter.members()
+        return Outlook(now_unix_ms=now, reports=tuple(reports[one.number] for one in members if one.number in reports))
+
+    async def _probe(
+        self, region: Region, request: Probe, detector: Detector
+    ) -> tuple[Observation, tuple[RegionReport, ...]]:
+        began, began_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        try:
+            told = await self._links.ask(region, request, deadline=self._soon())
+        except DwError as error:
+            now = self._clock.monotonic()
+            silent_ms = int((now - detector.heard_at) * 1000)
+            return Observation(region=region.number, trouble=error.code, phi=detector.phi(now), silent_ms=silent_ms), ()
+        detector.heard(self._clock.monotonic())
+        # Dated by the question, so that a report which is passed back and forth never grows younger.
+        reports = told.on_clock(began_unix_ms)
+        return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
+
+    def _lease_ms(self, federation: Federation) -> int:
+        refuses = isolation.when_cut_off(self._meta.view, federation) is isolation.WhenCutOff.REFUSE_WRITES
+        return isolation.LEASE_MS if refuses else 0
+
+    def _detector(self, own: RegionId, region: RegionId) -> Detector:
+        """A new leader goes on with the observed silence and healing. Time in which nobody probed does not count."""
+        if region not in self._detectors:
+            report = self._seen.by(own)
+            seen = None if report is None else report.of(region)
+            if seen is not None and seen.healing:
+                self._anti_entropy.doubt(region)
+            since = self._clock.monotonic() - (0 if seen is None else seen.silent_ms / 1000)
+            self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
+        return self._detectors[region]
+
+    def _arrears(self, region: Region) -> Arrears | None:
+        if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
+            return None
+        return total_backlog((one for one in self._lag.backlogs if one.region == region.number), self._clock.unix_ms())
+
+    async def _answer(self, asker: Region, probe: Probe) -> Outlook:
+        if probe.epoch and (newest := federation_of(await self._meta.read(GetCharter(), deadline=self._soon()))):
+            admitted(newest.charter.numbered(asker.number), probe.epoch, Askers.MEMBERS)
+        outlook, federation = await self.outlook(deadline=self._soon()), self._meta.view.federation()
+        wanted = () if federation is None else (federation.own.number, *probe.missing)
+        return replace(outlook, reports=tuple(one for one in outlook.reports if one.region in wanted))
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + ANSWER_SECONDS
+
+
+def _healths(matrix: Matrix | None) -> Reading:
+    if matrix is None:
+        return ()
+    return [
+        (1, {"region": one.name, "health": matrix.health(one)[0].value, "state": one.state.name.lower()})
+        for one in matrix.federation.charter.members()
+    ]
+
+
+def _phis(matrix: Matrix | None) -> Reading:
+    if matrix is None:
+        return ()
+    own = matrix.reports[matrix.federation.own.number]
+    return [(one.phi, {"region": matrix.names[one.region]}) for one in own.observations]
+
+
+def _partitions(matrix: Matrix | None) -> Reading:
+    return () if matrix is None else [(1, {"kind": matrix.partition().value})]

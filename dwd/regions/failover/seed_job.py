@@ -1,0 +1,146 @@
+"""The job that takes a region from joining to serving.
+
+The feeds of the other regions move the data, and `dwd.regions.replication.seeded` detects when a bucket has arrived,
+with or without this job. The job shows progress, verifies the result, and only then marks the region as ready for
+clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+
+from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
+from dwd.base.ids import RegionId
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.units import format_bytes, format_duration
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.read_through import open_seeding
+from dwd.regions.failover import job_spec
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.core import transitions
+from dwd.regions.replication.anti_entropy import SyncCheck
+from dwd.regions.replication.shard_config import readable_replication
+
+SEED, CATCH_UP, SERVE = STEPS = ("seed", "catch up", "serve")
+AT_ONCE = {"serve": "now"}
+"""The arguments with which the job waits for nothing."""
+LOOK_SECONDS = 1.0
+REST_FACTOR = 5
+"""Counting a long backlog is work for its sender: the job rests so many times as long as the answers took."""
+EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
+
+
+class SeedKind:
+    """Implements `JobKind`. It runs in the new region."""
+
+    name = "region.seed"
+
+    def __init__(self, parts: FailoverContext) -> None:
+        self._parts = parts
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        if arguments and arguments != AT_ONCE:
+            raise InvalidArgument("job.arguments", "the job takes no arguments, or serve=now")
+        federation = await self._federation()
+        name = federation.own.name
+        if not federation.own.seeding:
+            return JobPlan(steps=(SERVE,), lines=(f"{name} needs no seeding",))
+        found = await asyncio.gather(*(self._estimate(federation, one) for one in _sources(federation)))
+        estimates = tuple(line for _, line in found)
+        if arguments:
+            danger = f"listings in {name} will miss the objects that have not arrived"
+            warning = job_spec.overridden("failover.not_seeded", danger, "wait for them", force=force)
+            return JobPlan(steps=(SERVE,), estimates=estimates, warnings=(warning,))
+        return JobPlan(
+            steps=STEPS,
+            lines=(f"{name} gets what the other regions hold; /health/region fails there until their trees agree",),
+            estimates=estimates,
+            total=max((size for size, _ in found), default=0),
+            unit="bytes",
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        if job.step_name == SEED:
+            await self._receive(job)
+        elif job.step_name == CATCH_UP:
+            await self._prove(job, self._parts.clock.unix_ms())
+        else:
+            own = (await self._federation()).own
+            await self._parts.change(lambda charter: transitions.seeded(charter, own.number))
+
+    async def verify(self, job: RunningJob) -> None:
+        federation = await self._federation()
+        job.conclude(federation.why_closed() or f"region {federation.own.name} is ready for clients")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """Undoes nothing: objects go on arriving, and the region is not ready until the job has run again."""
+
+    async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
+        """Returns the bytes that a region has to send, and a line of the plan."""
+        try:
+            found = await self._parts.gate.standing(federation.charter, source, federation.own, without_accounts=True)
+        except DwError as error:
+            return 0, f"from {source.name}: not known yet, since {error.message}"
+        size, limit = found.arrears.bytes, found.bytes_per_second
+        rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
+        times = "".join(f", {format_duration(size / rate)} at {name}" for name, rate in rates.items() if size)
+        return size, f"from {source.name}: {job_spec.lacking(found)}{times}"
+
+    async def _receive(self, job: RunningJob) -> None:
+        """Returns once all buckets are known and seeded. Each region queues everything, but one copy is sent."""
+        parts, total = self._parts, job.plan.total
+        while True:
+            federation, began = await self._federation(), parts.clock.monotonic()
+            left, blocker = 0, ""
+            for source in _sources(federation):
+                found = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
+                left = max(left, found.arrears.bytes)
+                if found.accounts_differ:
+                    blocker = f"{source.name} has yet to send {job_spec.lacking(found)}"
+            if not blocker and (bucket := self._borrowing((await self._federation()).own)):
+                blocker = f"bucket {bucket} still reads through to other regions"
+            left = left if blocker else 0
+            total = max(total, left)
+            await job.report(done=total - left, total=total, blocker="" if left else blocker)
+            if not blocker:
+                return
+            await job.wait(max(LOOK_SECONDS, REST_FACTOR * (parts.clock.monotonic() - began)))
+
+    async def _prove(self, job: RunningJob, since_unix_ms: int) -> None:
+        proofs: dict[RegionId, SyncCheck] = {}
+        while True:
+            federation = await self._federation()
+            for source in _sources(federation):
+                proof = proofs.setdefault(source.number, SyncCheck(since_unix_ms=since_unix_ms))
+                if not await self._parts.anti_entropy.prove(federation.own, source, proof):
+                    await job.report(blocker=proof.flaw)
+                    break
+                if proof.left:
+                    message = f"versions are refused or damaged ({proof.left}): `dwctl geo verify` names them"
+                    raise Unavailable("failover.dead_letters", message)
+            else:
+                return
+            await job.wait(LOOK_SECONDS)
+
+    def _borrowing(self, own: Region) -> str:
+        """Returns a bucket whose reads would still fail without the other regions, or nothing."""
+        view = self._parts.meta.view
+        for row in view.buckets() if own.seeding else ():
+            settings = readable_replication(view, row.name)
+            if settings is not None and open_seeding(view, own, settings, row.name):
+                return row.name
+        return ""
+
+    async def _federation(self) -> Federation:
+        federation = await self._parts.paxos.federation(deadline=self._parts.soon())
+        if federation.own.state is RegionState.REMOVED:
+            message = f"region {federation.own.name} was removed from the federation"
+            raise Conflict("federation.removed", message, hint="stop it, or see `dwctl region secede`")
+        return federation
+
+
+def _sources(federation: Federation) -> list[Region]:
+    """Returns the regions that the new one still waits for."""
+    peers = federation.peers() if federation.own.seeding else ()
+    return [one for one in peers if not one.seeding and one.state is not RegionState.FENCED]

@@ -1,0 +1,115 @@
+"""The job that moves clients from a region without asking it.
+
+Hazard: a region that is only cut off takes writes until it hears of its fence, unless it is set to refuse them
+(`dwd.regions.failover.isolation`). They are merged when it returns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from dwd.base.failovers import FailoverKind, Risk
+from dwd.base.regions import Region
+from dwd.base.units import format_duration
+from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.regions.failover import isolation, job_spec
+from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.core import transitions
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.job_spec import REASON, TO, FailoverSpec
+from dwd.regions.replication.shard_config import held_only_by
+
+
+class FenceKind:
+    """Implements `JobKind`."""
+
+    name = "region.fence"
+
+    def __init__(self, parts: FailoverContext) -> None:
+        self._parts = parts
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        matrix = await self._parts.matrix()
+        charter = matrix.federation.charter
+        source = job_spec.region_in(charter, arguments, TO, REASON)
+        target = job_spec.target_for(matrix, source, arguments)
+        order = FailoverSpec(
+            source=source.number, target=target.number, forced=target.seeding or not target.takes_writes
+        )
+        transitions.fence(charter, order.record(FailoverKind.UNPLANNED), opening=order.forced)
+        opened = []
+        if order.forced:
+            danger = f"{target.name} is not ready, and is opened although it may lack changes of {source.name}"
+            opened.append(job_spec.overridden("failover.target_closed", danger, "name an open region", force=force))
+        await self._parts.gate.standing(charter, target)
+        alone = await job_spec.lone_decision(self._parts, source, force=force)
+        silent_ms, unheld = matrix.silent_ms(source), held_only_by(self._parts.meta.view, source, but_not=[target])
+        return JobPlan(
+            steps=("fence and switch traffic",),
+            lines=(
+                f"{source.name} is fenced, and its clients go to {target.name}",
+                _while_cut_off(matrix, source),
+                f"when {source.name} returns it takes no writes until its unsent ones are merged and it has caught up",
+                job_spec.STAYS_BEHIND,
+            ),
+            estimates=(
+                f"{source.name} was last heard {format_duration(silent_ms / 1000)} ago"
+                if silent_ms
+                else f"{source.name} is not known to be down: a planned failover would put nothing at risk",
+                _at_risk(matrix.risk(source, target)),
+            ),
+            warnings=(*opened, *alone, *job_spec.unserved(charter, source, target, unheld)),
+            details=replace(order, without=source.number if alone else 0).encoded(),
+        )
+
+    async def run(self, job: RunningJob) -> None:
+        order, matrix = job_spec.spec_of(job), await self._parts.matrix()
+        source, target = map(matrix.federation.charter.numbered, (order.source, order.target))
+        record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
+        record = replace(record, silent_ms=matrix.silent_ms(source), risk=matrix.risk(source, target))
+        await self._parts.change(
+            lambda charter: transitions.fence(charter, record, opening=order.forced), without=order.without
+        )
+
+    async def verify(self, job: RunningJob) -> None:
+        name = (await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)).name
+        record = await self._parts.finish(name, without=job_spec.spec_of(job).without)
+        matrix = await self._parts.matrix()
+        source = matrix.federation.charter.numbered(record.source)
+        if lease_ms := matrix.lease_ms(source):
+            await job.report(blocker=f"the lease of {source.name} runs out", flush=True)
+            await self._parts.outlast_lease(source, lease_ms)
+        writes = "takes no writes, as it was set to" if lease_ms else "may take writes until it hears of that"
+        rto = format_duration((record.rto_ms or 0) / 1000)
+        job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_at_risk(record.risk)}")
+
+    async def cancelled(self, job: RunningJob) -> None:
+        """A fence that stands stays, until its region has caught up."""
+        record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
+        await self._parts.change(
+            lambda charter: transitions.cancel(charter, record), without=job_spec.spec_of(job).without
+        )
+
+
+def _while_cut_off(matrix: Matrix, source: Region) -> str:
+    if len(matrix.names) < isolation.MEMBERS_MIN:
+        return (
+            f"two regions cannot know whether {source.name} is lost or cut off: if it runs, it keeps taking writes and "
+            "its /health/region passes, so take it out of the load balancer yourself"
+        )
+    if lease_ms := matrix.lease_ms(source):
+        return f"if {source.name} still runs, it refuses writes after {lease_ms // 1000} s, and the job waits for that"
+    return (
+        f"if {source.name} still runs, it takes the writes that reach it; its /health/region fails after "
+        f"{isolation.LEASE_MS // 1000} s, unless {isolation.WHEN_CUT_OFF.name} is serve there"
+    )
+
+
+def _at_risk(risk: Risk | None) -> str:
+    if risk is None:
+        return "at risk: not known yet, since it has not reported its lag"
+    amount, rpo = job_spec.changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
+    if risk.is_measured:
+        return f"at risk: {amount}; RPO {rpo}"
+    return f"at risk: at least {amount}; RPO at least {rpo}, not known yet"

@@ -1,0 +1,197 @@
+"""Closes and opens shards for writes as the federation config says, and proves what a closed region has delivered.
+
+Invariant: a shard's log orders its gate among its writes, and backlogs are read after every gate has committed. So no
+write commits after a proof, even from a node with a stale view.
+"""
+
+from __future__ import annotations
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation, Unavailable
+from dwd.base.ids import GroupId
+from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.replication.accounts import LIVE
+from dwd.meta.core.control.replication.commands import SumAccounts
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.shard.replication.commands import SetWriteGate
+from dwd.regions.accounts.sender import AccountSender
+from dwd.regions.failover.core.reports import total_backlog
+from dwd.regions.failover.messages import AskStanding, RegionStanding
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.rollback.watermarks import Watermarks
+from dwd.regions.replication.shard_config import held_only_by, shares_of
+from dwd.regions.replication.throttle import Throttle
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.worker import Progress
+
+STANDING_SECONDS = 10.0
+SHARDS_AT_ONCE = 16
+BUCKETS_NAMED_MAX = 10
+
+
+class WriteGate:
+    """Implements `Worker`, for the shards that are led here. Any node answers `AskStanding`."""
+
+    name = "failover.gate"
+    idle_seconds = 2.0
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        paxos: ConfigPaxos,
+        accounts: AccountSender,
+        throttle: Throttle,
+        disks: Watermarks,
+        clock: Clock,
+    ) -> None:
+        self._meta = meta
+        self._links = links
+        self._paxos = paxos
+        self._accounts = accounts
+        self._throttle = throttle
+        self._disks = disks
+        self._clock = clock
+        self._told: dict[GroupId, int] = {}
+        """The revision that each shard is known to follow, at least."""
+        links.serve(AskStanding, self._answer)
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is not None:
+            await self._enforce(federation, [group for group in self._meta.shards() if self._meta.leads(group)])
+        return Progress.IDLE
+
+    async def standing(
+        self,
+        charter: FederationConfig,
+        region: Region,
+        *towards: Region,
+        mark: int = 0,
+        without_parked: bool = False,
+        without_accounts: bool = False,
+    ) -> RegionStanding:
+        """Asks any region, also this one, as `AskStanding` says. Raises as `Links.ask` does."""
+        request = AskStanding(
+            charter=encode_charter(charter),
+            towards=tuple(one.number for one in towards),
+            mark=mark,
+            without_parked=without_parked,
+            without_accounts=without_accounts,
+        )
+        return await self._ask(region, request)
+
+    async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
+        """Returns a reason while the region catches up on old disks. Raises as `Links.ask` does.
+
+        No backlog of the source shows that, because the region had acknowledged what it now lacks.
+        """
+        request = AskStanding(
+            charter=encode_charter(charter), towards=(source.number,), without_accounts=True, check_disks=True
+        )
+        try:
+            await self._ask(region, request)
+        except Unavailable as error:
+            if error.code != "geo.old_disks":
+                raise
+            return error.message
+        return ""
+
+    async def pending_senders(self, bucket: str, mark: int) -> list[str]:
+        """Names the bucket's other regions that are silent, or have changes up to `mark` (0: any) for this one."""
+        if (federation := self._meta.view.federation()) is None:
+            return []
+        charter, own, pending = encode_charter(federation.charter), federation.own.number, list[str]()
+        request = AskStanding(charter=charter, towards=(own,), mark=mark, without_accounts=True, bucket=bucket)
+
+        async def ask(peer: Region) -> None:
+            try:
+                if (await self._ask(peer, request)).is_settled:
+                    return
+            except InvariantViolation:
+                raise
+            except DwError:
+                pass  # a region that refuses has proven as little as a silent one
+            pending.append(peer.name)
+
+        if peers := list(filter(self._meta.view.replication(bucket).holds, federation.peers())):
+            await for_each_concurrent(peers, ask, at_once=len(peers))
+        return sorted(pending)
+
+    async def follow(self, charter: bytes, teller: Region) -> Federation:
+        """Returns once every shard follows this federation config, or the later one that is returned."""
+        await self._paxos.learn(charter, teller=teller, deadline=self._soon())
+        federation = await self._paxos.federation(deadline=self._soon())
+        await self._enforce(federation, list(self._meta.shards()))
+        return federation
+
+    async def _ask(self, region: Region, request: AskStanding) -> RegionStanding:
+        here = self._meta.view.federation()
+        if here is not None and here.own.number == region.number:
+            return await self._answer(region, request)
+        return await self._links.ask(region, request, deadline=self._soon())
+
+    async def _answer(self, asker: Region, request: AskStanding) -> RegionStanding:
+        deadline = self._soon()
+        federation = await self.follow(request.charter, asker)
+        towards = [federation.charter.numbered(number) for number in request.towards]
+        mark = request.mark or await self._mark(deadline)
+        found = await backlogs(
+            self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
+        )
+        owed = [one for one in found if one.region in request.towards and (not mark or one.oldest <= mark)]
+        if request.check_disks:
+            for peer in towards:
+                await self._disks.require_current(peer, deadline=deadline)
+        unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
+        if request.without_parked:
+            names = {one.name for one in unsettled}
+            owed = [one for one in owed if one.bucket not in names]
+        compared = [] if request.without_accounts else towards
+        equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
+        view = self._meta.view
+        stranded = held_only_by(view, federation.own, but_not=towards)
+        clashing = sorted({one.name for one in unsettled if one.notes.values(LIVE) and view.shared_bucket(one.name)})
+        return RegionStanding(
+            mark=mark,
+            arrears=total_backlog(owed, self._clock.unix_ms()),
+            accounts_differ=not all(equal),
+            stranded=_told(stranded, asker),
+            clashing=_told(clashing, asker),
+            bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
+        )
+
+    async def _mark(self, deadline: float) -> int:
+        shares = {group: await shares_of(self._meta, group, deadline=deadline) for group in self._meta.shards()}
+        await self._meta.refresh_view(deadline=deadline)  # it then knows every bucket with a write
+        mark = 0
+        for row in self._meta.view.buckets():
+            for group in self._meta.holders(row.name):
+                share = shares.get(group, {}).get(row.name)
+                if share is None or share.adopting or share.created != row.created:
+                    return 0
+                mark = max(mark, share.head, row.created)
+        return mark
+
+    async def _enforce(self, federation: Federation, groups: list[GroupId]) -> None:
+        """Tells shards of every revision, also of one that changes nothing: that overtakes older commands under way."""
+        revision = federation.charter.revision
+
+        async def tell(group: GroupId) -> None:
+            command = SetWriteGate(revision=revision, refusal=federation.why_closed(), pacts=federation.charter.pacts)
+            await self._meta.shard(group, command, deadline=self._soon())
+            self._told[group] = revision
+
+        if behind := [group for group in groups if self._told.get(group, 0) < revision]:
+            await for_each_concurrent(behind, tell, at_once=SHARDS_AT_ONCE)
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + STANDING_SECONDS
+
+
+def _told(buckets: list[str], asker: Region) -> tuple[str, ...]:
+    return ("(a witness is not told their names)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

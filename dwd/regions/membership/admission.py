@@ -1,0 +1,79 @@
+"""Who calls on the listener for regions, and what they may ask.
+
+TLS has shown that some region's authority signed the caller's certificate. Any authority can write any name into one,
+so the caller counts as a node of the region whose authority it was, and only if the certificate names that cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import lru_cache
+
+from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
+from dwd.base.ids import ClusterId
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.net.pki.peers import Peer, PeerKind, parse_identity
+from dwd.net.pki.trust import issuer_in
+from dwd.regions.membership.ports import Audience
+
+SERVICE = "dwd.federation.v1.Links"
+APPLY = f"/{SERVICE}/Application"
+CERTIFICATES_KEPT_MAX = 4_096
+
+
+class RegionAdmission:
+    """Implements `dwd.net.rpc.admission.Admission`. The peers that it names are regions, or hold a token of this
+    one.
+    """
+
+    def __init__(self, federation: Callable[[], Federation | None]) -> None:
+        self._federation = federation
+
+    def identify(self, certificate: bytes) -> Peer:
+        """Raises Unauthenticated, VersionRefused, Unavailable."""
+        federation = self._known()
+        for region in federation.charter.regions:
+            peer = _signed_by(certificate, region.authorities, region.cluster)
+            own = region.number == federation.own.number
+            if peer is not None and peer.kind is (PeerKind.JOIN if own else PeerKind.NODE):
+                return peer if own else replace(peer, kind=PeerKind.REGION, name=str(region.number), node_id=None)
+        raise Unauthenticated("federation.stranger", "only nodes of other regions are answered here")
+
+    def check(self, peer: Peer, method: str) -> None:
+        if (peer.kind is PeerKind.JOIN) != (method == APPLY):
+            raise PermissionDenied("federation.method", f"{peer} may not call {method}")
+
+    def region_of(self, peer: Peer, epoch: int, audience: Audience) -> Region:
+        """Returns the region that asks under `epoch`. Raises PermissionDenied, Unavailable."""
+        return admitted(self._known().charter.numbered(int(peer.name)), epoch, audience)
+
+    def _known(self) -> Federation:
+        federation = self._federation()
+        if federation is None:
+            raise Unavailable("federation.none", "the node that was called is in no federation yet")
+        return federation
+
+
+def admitted(region: Region, epoch: int, audience: Audience) -> Region:
+    """Returns the region, if it is among the audience while it speaks under `epoch`."""
+    if region.state is RegionState.REMOVED and audience < Audience.REMOVED:
+        raise PermissionDenied(
+            "federation.removed",
+            f"region {region.name} was removed from the federation",
+            hint="stop it, or let it go on alone with `dwctl region secede`",
+        )
+    if epoch < region.epoch and audience < Audience.STALE:
+        raise Unavailable(
+            "federation.fenced",
+            f"region {region.name} was failed over, and has not heard of it yet",
+            hint="it learns that within seconds; then see `dwctl region list`",
+        )
+    return region
+
+
+@lru_cache(maxsize=CERTIFICATES_KEPT_MAX)
+def _signed_by(certificate: bytes, authorities: str, cluster: str) -> Peer | None:
+    if issuer_in(certificate, authorities.encode()) is None:
+        return None
+    return parse_identity(certificate, ClusterId(cluster))

@@ -1,0 +1,86 @@
+"""Sends the newest federation config to regions that missed it, and keeps this region's CAs in it up to date."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.net.pki.trust import bundle_of
+from dwd.regions.membership.config_paxos import STEP_SECONDS, ConfigPaxos
+from dwd.regions.membership.core.config_changes import with_region
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.worker import Progress
+
+GREET_SECONDS = 3.0
+CHANGE_SECONDS = 20.0
+
+
+class ConfigGossip:
+    """Implements `Worker`. It runs on the leader of the control group."""
+
+    name = "federation.herald"
+    idle_seconds = GREET_SECONDS
+
+    def __init__(self, *, meta: MetaClient, paxos: ConfigPaxos, clock: Clock) -> None:
+        self._meta = meta
+        self._paxos = paxos
+        self._clock = clock
+        self.silences: Counter[RegionId] = Counter()
+        """How many greetings of this node each region has left unanswered."""
+
+    async def work(self) -> Progress:
+        federation = self._member()
+        if federation is not None and self._meta.leads(CONTROL_GROUP):
+            await self.greet_all(federation)
+            if federation.own.authorities != authorities_in(self._meta.view.topology()):
+                await self._publish(federation)
+        return Progress.IDLE
+
+    async def greet_all(self, federation: Federation) -> dict[str, float | DwError]:
+        """Returns for each other region, by name, the seconds that it took to answer, or why it did not."""
+        found: dict[str, float | DwError] = {}
+
+        async def greet(region: Region) -> None:
+            began = self._clock.monotonic()
+            try:
+                await self._paxos.greet(region, federation.charter, deadline=began + STEP_SECONDS)
+                found[region.name] = self._clock.monotonic() - began
+            except DwError as error:
+                found[region.name] = error
+                self.silences[region.number] += 1
+
+        await for_each_concurrent(federation.others(), greet, at_once=len(federation.others()))
+        return found
+
+    async def unaware(self) -> tuple[str, ...]:
+        """Tells all regions which authorities this one has now. Returns those that have not heard."""
+        federation = self._member()
+        if federation is None:
+            return ()
+        answers = await self.greet_all(await self._publish(federation))
+        return tuple(sorted(name for name, answer in answers.items() if isinstance(answer, DwError)))
+
+    async def _publish(self, federation: Federation) -> Federation:
+        deadline = self._clock.monotonic() + CHANGE_SECONDS
+        authorities = authorities_in(await self._meta.read(GetTopology(), deadline=deadline))
+
+        def amend(charter: FederationConfig) -> FederationConfig:
+            return with_region(charter, replace(charter.numbered(federation.own.number), authorities=authorities))
+
+        await self._paxos.change(amend, deadline=deadline)
+        return await self._paxos.federation(deadline=deadline)
+
+    def _member(self) -> Federation | None:
+        federation = self._meta.view.federation()
+        return None if federation is None or federation.own.state is RegionState.REMOVED else federation
+
+
+def authorities_in(topology: Topology) -> str:
+    """Returns a cluster's certificate authorities as the federation config lists them."""
+    return bundle_of(sorted(topology.authorities())).decode()

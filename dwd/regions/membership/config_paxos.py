@@ -1,0 +1,249 @@
+"""Decides the federation config by Paxos, one revision after another.
+
+Each revision is one run of Paxos among the members of the revision before it. A region is one voter, and its control
+group keeps its votes. Any node of any region proposes. There is no leader, so nothing is sent while nothing changes.
+
+Invariants:
+* all regions that have a revision have the same config under it, as long as no member lies;
+* a data-region list is never learnt, accepted or proposed on the word of a witness, and an older one never returns.
+
+Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
+Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-the-charter-is-decided-by-paxos.md.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.base.clock import Clock, Rng
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unavailable
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.replication.commands import CharterRow, GetCharter, LearnCharter, VoteOnCharter
+from dwd.meta.core.control.replication.federation_config import decode_charter, encode_charter, federation_of
+from dwd.regions.membership.core.config_changes import secede
+from dwd.regions.membership.core.data_regions import UNVOUCHED, regions_digest, successor, unvouched
+from dwd.regions.membership.messages import Ballot, CharterNews, Greeting
+from dwd.regions.membership.ports import Links
+from dwd.runtime.concurrency import for_each_concurrent
+
+STEP_SECONDS = 5.0
+"""The timeout for one region's answer."""
+TELL_SECONDS = 1.0
+"""How long a change waits for regions to learn it. `ConfigGossip` updates the rest."""
+RIVAL_PAUSE_SECONDS_MAX = 0.3
+BALLOT_RANDOM_BITS = 40
+"""A ballot is a round, and random bits that tell proposers apart."""
+
+
+class ConfigPaxos:
+    """This node's Paxos proposer and acceptor for the federation config."""
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock, rng: Rng) -> None:
+        self._meta = meta
+        self._links = links
+        self._clock = clock
+        self._rng = rng
+        links.serve(Ballot, self._vote)
+        links.serve(Greeting, self._greeted)
+
+    async def federation(self, *, deadline: float) -> Federation:
+        """Returns the federation from the control group. Raises NotFound federation.none."""
+        found = federation_of(await self._meta.read(GetCharter(), deadline=deadline))
+        if found is None:
+            raise NotFound(
+                "federation.none",
+                "this cluster is no region of a federation",
+                hint="found one with `dwctl region init NAME`, or join one with `dwctl region join`",
+            )
+        return found
+
+    async def change(
+        self,
+        amend: Callable[[FederationConfig], FederationConfig],
+        *,
+        without: int = 0,
+        believed: str = "",
+        deadline: float,
+    ) -> FederationConfig:
+        """Applies `amend` to the newest config, gets a majority of regions to accept the result, and returns it.
+
+        `amend` may be called several times, also on a config that has its change already. `without` is a permanently
+        lost region that does not count. Raises what `amend` raises, or Unavailable federation.no_quorum: the change may
+        then still take effect with the next one. `believed` is a data-region list that an operator has confirmed.
+        """
+        highest = 0
+        while True:
+            federation = await self.federation(deadline=deadline)
+            if federation.own.state is RegionState.REMOVED:
+                raise PermissionDenied("federation.removed", f"region {federation.own.name} has left the federation")
+            base = federation.charter
+            voters = [region for region in base.members() if region.number != without]
+            number = ((highest >> BALLOT_RANDOM_BITS) + 1) << BALLOT_RANDOM_BITS | self._rng.bits(BALLOT_RANDOM_BITS)
+            ballot = Ballot(charter=encode_charter(base), ballot=number)
+            votes = await self._poll(federation, voters, ballot, believed, deadline)
+            if _carried(votes, base, ballot):
+                unfinished = max(votes, key=lambda vote: vote.accepted).proposal
+                proposed = decode_charter(unfinished) if unfinished else amend(base)
+                if proposed == base:
+                    return base
+                proposed = successor(base, proposed)
+                if federation.own.witness and not unfinished and regions_digest(proposed) != regions_digest(base):
+                    message = "a witness has no say over who belongs to the federation, or where the others are"
+                    raise PermissionDenied("federation.witness", message, hint="ask a region that stores objects")
+                ballot = replace(ballot, proposal=unfinished or encode_charter(proposed))
+                votes = await self._poll(federation, voters, ballot, believed, deadline)
+                if _carried(votes, base, ballot):
+                    await self.learn(ballot.proposal, deadline=deadline)
+                    await self._tell(federation, Greeting(revision=proposed.revision, charter=ballot.proposal))
+                    if not unfinished:
+                        return proposed
+            highest = max(vote.promised for vote in votes)
+            await self.learn(max(votes, key=lambda vote: vote.revision).charter, deadline=deadline)
+            await asyncio.sleep(self._rng.uniform(0, RIVAL_PAUSE_SECONDS_MAX))
+
+    async def learn(self, encoded: bytes, *, teller: Region | None = None, deadline: float) -> Federation:
+        """Stores a decided config unless a later one is known, and returns the one in force.
+
+        Raises NotFound if it lacks this cluster, Conflict if it cannot follow the local one, VersionRefused, and
+        Unavailable federation.unvouched if the word of `teller` is not enough.
+        """
+        charter, known = decode_charter(encoded), self._meta.view.federation()
+        if known is None:
+            return await self._keep(charter, encoded, replaces=0, deadline=deadline)
+        while True:
+            if known.charter.identity != charter.identity:
+                raise Conflict("federation.other", "this cluster is a region of another federation")
+            if known.charter.revision >= charter.revision:
+                return known
+            if teller is not None:
+                await self._require_vouched(teller, (encoded,), deadline=deadline)
+            same = charter.numbered(known.own.number).cluster == known.own.cluster
+            if charter.roster_revision < known.charter.roster_revision or not same:
+                message = f"revision {charter.revision} of the charter does not follow from the one of {known.own.name}"
+                raise Conflict("federation.forked", message, hint="compare `dwctl region list` of all regions")
+            known = await self._keep(charter, encoded, replaces=known.charter.revision, deadline=deadline)
+
+    async def secede(self, *, deadline: float) -> Federation:
+        """Detaches this removed region into its own federation. Raises as `config_changes.secede` does."""
+        while True:
+            known = await self.federation(deadline=deadline)
+            alone = secede(known)
+            if alone == known.charter:
+                return known
+            await self._keep(alone, encode_charter(alone), replaces=known.charter.revision, deadline=deadline)
+
+    async def greet(self, region: Region, charter: FederationConfig, *, deadline: float) -> None:
+        """Returns once the region has this config or a later one, which this region then has too. Raises DwError."""
+        greeting = Greeting(revision=charter.revision)
+        news = await self._links.ask(region, greeting, deadline=deadline)
+        if news.revision > charter.revision:
+            await self.learn(news.charter, teller=region, deadline=deadline)
+        elif news.revision < charter.revision:
+            await self._links.ask(region, replace(greeting, charter=encode_charter(charter)), deadline=deadline)
+
+    async def _keep(self, charter: FederationConfig, encoded: bytes, *, replaces: int, deadline: float) -> Federation:
+        cluster = self._meta.view.topology().cluster
+        own = next((one for one in charter.regions if cluster is not None and one.cluster == cluster.cluster), None)
+        if own is None:
+            raise NotFound("federation.not_named", "the charter does not name this cluster")
+        command = LearnCharter(
+            federation=charter.identity,
+            own=own.number,
+            witness=own.witness,
+            revision=charter.revision,
+            charter=encoded,
+            replaces=replaces,
+        )
+        await self._meta.control(command, deadline=deadline)
+        return await self.federation(deadline=deadline)
+
+    async def _require_vouched(self, teller: Region, told: tuple[bytes, ...], *vouched: str, deadline: float) -> None:
+        """Raises Unavailable if a witness reports a data-region list that this region neither has nor voted for."""
+        if not teller.witness:
+            return
+        row = await self._meta.read(GetCharter(), deadline=deadline)
+        known = {*vouched, *_rosters(row.charter, row.proposal)}
+        for charter in map(decode_charter, filter(None, told)):
+            if teller.number != row.own and regions_digest(charter) not in known:
+                raise unvouched(teller, decode_charter(row.charter), charter)
+
+    async def _poll(
+        self, federation: Federation, voters: list[Region], ballot: Ballot, believed: str, deadline: float
+    ) -> list[CharterRow]:
+        """Returns the first majority's answers. A witness with an unknown data-region list counts as silent."""
+        vouched, doubts = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
+        votes: list[CharterRow] = []
+        silent: dict[str, str] = {}
+        majority = len(voters) // 2 + 1
+
+        async def ask(region: Region) -> None:
+            try:
+                if region == federation.own:
+                    votes.append(await self._vote(region, ballot))
+                else:
+                    vote = await self._links.ask(region, ballot, deadline=min(deadline, self._soon()))
+                    await self._require_vouched(region, (vote.charter, vote.proposal), *vouched, deadline=deadline)
+                    votes.append(vote)
+            except DwError as error:
+                silent[region.name] = error.code
+                if error.code == UNVOUCHED and region.witness:
+                    doubts.append(error)
+            if len(votes) == majority:
+                for task in asking:
+                    task.cancel()
+
+        async with asyncio.TaskGroup() as group:
+            asking = [group.create_task(ask(region)) for region in voters]
+        if len(votes) < majority:
+            if doubts:
+                raise doubts[0]
+            names = ", ".join(f"{name} ({code})" for name, code in sorted(silent.items()))
+            raise Unavailable(
+                "federation.no_quorum",
+                f"{majority} of {len(voters)} regions must agree, and these do not answer: {names}",
+                hint="objects are served meanwhile; wait until they are back, or mend a wrong address by "
+                "`dwctl region set NAME --endpoint HOST:PORT` in the region that has it",
+            )
+        return votes
+
+    async def _tell(self, federation: Federation, greeting: Greeting) -> None:
+        async def tell(region: Region) -> None:
+            with suppress(DwError):
+                await self._links.ask(region, greeting, deadline=self._clock.monotonic() + TELL_SECONDS)
+
+        await for_each_concurrent(federation.others(), tell, at_once=len(federation.others()))
+
+    async def _vote(self, proposer: Region, ballot: Ballot) -> CharterRow:
+        deadline, revision = self._soon(), decode_charter(ballot.charter).revision
+        if ballot.proposal:
+            decode_charter(ballot.proposal)  # what this release cannot read must not be decided
+        known = await self.learn(ballot.charter, teller=proposer, deadline=deadline)
+        if ballot.proposal and known.charter.revision == revision:  # otherwise the vote does nothing
+            await self._require_vouched(proposer, (ballot.proposal,), deadline=deadline)
+        vote = VoteOnCharter(revision=revision, ballot=ballot.ballot, proposal=ballot.proposal)
+        await self._meta.control(vote, deadline=deadline)
+        return await self._meta.read(GetCharter(), deadline=deadline)
+
+    async def _greeted(self, sender: Region, greeting: Greeting) -> CharterNews:
+        if greeting.charter and sender.state is not RegionState.REMOVED:
+            await self.learn(greeting.charter, teller=sender, deadline=self._soon())
+        charter = (self._meta.view.federation() or await self.federation(deadline=self._soon())).charter
+        newer = charter.revision > greeting.revision
+        return CharterNews(revision=charter.revision, charter=encode_charter(charter) if newer else b"")
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + STEP_SECONDS
+
+
+def _rosters(*encoded: bytes) -> list[str]:
+    return [regions_digest(decode_charter(one)) for one in encoded if one]
+
+
+def _carried(votes: list[CharterRow], base: FederationConfig, ballot: Ballot) -> bool:
+    """Returns whether all of these promised the ballot, or accepted its proposal."""
+    granted = {(vote.revision, vote.accepted if ballot.proposal else vote.promised) for vote in votes}
+    return granted == {(base.revision, ballot.ballot)}

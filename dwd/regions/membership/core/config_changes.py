@@ -1,0 +1,146 @@
+"""Changes to the federation config. Each is idempotent, since it may be tried twice."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.crdt.clock import REGION_ID_MAX
+from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, PermissionDenied
+from dwd.base.ids import RegionId
+from dwd.base.regions import Federation, FederationConfig, Invitation, Region, RegionState
+from dwd.base.strong_buckets import PactState
+from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.names import LABEL, NAME
+from dwd.base.validation.rules import form, length
+
+MEMBERS_MAX = 32
+INVITATIONS_MAX = 32
+ENDPOINTS_MAX = 16
+LABELS_MAX = 16
+
+REGION_NAME = declare(
+    TextField(name="region.name", about="The name of a region.", rules=NAME, refusal=Refusal(code="federation.name"))
+)
+REGION_LABEL = declare(
+    TextField(name="region.label", about="A label of a region.", rules=LABEL, refusal=Refusal(code="federation.label"))
+)
+ENDPOINT = declare(
+    TextField(
+        name="region.endpoint",
+        about="Where other regions reach a region.",
+        rules=(length(3, 255), form("host:port", r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[1-9][0-9]{0,4}")),
+        refusal=Refusal(code="federation.endpoint"),
+    )
+)
+S3_URL = declare(
+    TextField(
+        name="region.s3_url",
+        about="Where the clients of a region find S3.",
+        rules=(
+            length(8, 255),
+            form("http[s]://host[:port]", r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?"),
+        ),
+        refusal=Refusal(code="federation.s3_url"),
+    )
+)
+
+
+def check_endpoints(endpoints: tuple[str, ...]) -> None:
+    """Raises InvalidArgument unless a region may have these endpoints."""
+    if not 1 <= len(endpoints) <= ENDPOINTS_MAX:
+        raise InvalidArgument("federation.endpoint", f"a region has 1 to {ENDPOINTS_MAX} endpoints")
+    for endpoint in endpoints:
+        ENDPOINT.check(endpoint)
+
+
+def with_region(charter: FederationConfig, region: Region) -> FederationConfig:
+    """Returns the config with this region replacing the one of the same number. Raises InvalidArgument."""
+    REGION_NAME.check(region.name)
+    if region.s3_url:
+        S3_URL.check(region.s3_url)
+    check_endpoints(region.endpoints)
+    if len(region.labels) > LABELS_MAX:
+        raise InvalidArgument("federation.label", f"a region has up to {LABELS_MAX} labels")
+    for label in region.labels:
+        REGION_LABEL.check(label)
+    regions = {one.number: one for one in (*charter.regions, region)}
+    return replace(charter, regions=tuple(regions[number] for number in sorted(regions)))
+
+
+def invite(charter: FederationConfig, invitation: Invitation, now_unix_ms: int) -> FederationConfig:
+    """Adds an invitation, and drops earlier ones for that name. Raises InvalidArgument, AlreadyExists, Busy."""
+    REGION_NAME.check(invitation.name)
+    if any(region.name == invitation.name for region in charter.members()):
+        raise AlreadyExists(
+            "federation.name_taken", f"there is a region {invitation.name} already", hint="choose another name"
+        )
+    others = [one for one in charter.invitations if one.name != invitation.name and one.expires_unix_ms > now_unix_ms]
+    if len(others) >= INVITATIONS_MAX:
+        raise Busy("federation.invitations", f"{INVITATIONS_MAX} invitations are open", hint="wait until some expire")
+    return replace(charter, invitations=(*others, invitation))
+
+
+def admit(
+    charter: FederationConfig,
+    token: str,
+    *,
+    cluster: str,
+    endpoints: tuple[str, ...],
+    authorities: str,
+    now_unix_ms: int = 0,
+) -> FederationConfig:
+    """Makes a cluster the region that it was invited to be. Raises PermissionDenied, InvalidArgument, AlreadyExists."""
+    known = next((region for region in charter.regions if region.cluster == cluster), None)
+    if known in charter.members() and known is not None and known.token == token:
+        return charter
+    invitation = next((one for one in charter.invitations if one.token == token), None)
+    if invitation is None:
+        raise PermissionDenied(
+            "federation.not_invited",
+            "the token was used already, or is no invitation of a region",
+            hint="make one with `dwctl region invite NAME`",
+        )
+    if known is not None:
+        raise AlreadyExists("federation.cluster_known", f"the cluster is or was region {known.name}")
+    if len(charter.members()) >= MEMBERS_MAX or len(charter.regions) >= REGION_ID_MAX:
+        raise InvalidArgument(
+            "federation.full", f"a federation has {MEMBERS_MAX} regions at a time, and {REGION_ID_MAX} in its life"
+        )
+    region = Region(
+        number=RegionId(len(charter.regions) + 1),
+        name=invitation.name,
+        witness=invitation.witness,
+        priority=invitation.priority,
+        cluster=cluster,
+        endpoints=endpoints,
+        authorities=authorities,
+        token=token,
+        joined_unix_ms=now_unix_ms,
+        seeding=not invitation.witness,
+    )
+    left = tuple(one for one in charter.invitations if one is not invitation)
+    return with_region(replace(charter, invitations=left), region)
+
+
+def secede(federation: Federation) -> FederationConfig:
+    """Returns the config under which a removed region goes on alone. Raises Conflict.
+
+    It has a new identity, so no former member takes it for an update. Regions keep their numbers, which dots contain.
+    """
+    own, charter = federation.own, federation.charter
+    if not federation.others():
+        return charter
+    if own.witness:
+        raise Conflict("federation.witness", "a witness has nothing to serve", hint="stop it once it is removed")
+    if own.state is not RegionState.REMOVED:
+        hint = f"run `dwctl region remove {own.name}` in another region first"
+        raise Conflict("federation.state", f"region {own.name} has not heard that it was removed", hint=hint)
+    regions = tuple(
+        replace(one, state=RegionState.ACTIVE if one == own else RegionState.REMOVED, successor=0, seeding=False)
+        for one in charter.regions
+    )
+    # Pacts close in order, or writes that were chosen and are still drafts here would be swept away.
+    pacts = tuple(replace(pact, state=PactState.CLOSING) for pact in charter.pacts if own.number in pact.holders)
+    return FederationConfig(
+        identity=f"{own.cluster}/{charter.revision}", revision=charter.revision + 1, regions=regions, pacts=pacts
+    )

@@ -1,0 +1,56 @@
+"""The data-region list: the part of the federation config that says who gets objects and accounts.
+
+A witness cannot change it. Source: docs/adr/0051-a-witness-has-no-say-over-the-roster.md.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+
+from dwd.base.errors import Unavailable
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.strong_buckets import Pact, PactState
+
+UNVOUCHED = "federation.unvouched"
+
+
+def regions_digest(charter: FederationConfig) -> str:
+    """Returns a fingerprint of the data-region list. It covers any new field of regions unless `_entry` drops it."""
+    roster = (charter.identity, charter.roster_revision, charter.invitations, tuple(map(_entry, charter.regions)))
+    return hashlib.sha256(repr((roster, _pacts(charter))).encode()).hexdigest()[:32]
+
+
+def successor(base: FederationConfig, amended: FederationConfig) -> FederationConfig:
+    """Returns `amended` as the revision after `base`."""
+    revision = base.revision + 1
+    changed = regions_digest(amended) != regions_digest(base)
+    return replace(amended, revision=revision, roster_revision=revision if changed else base.roster_revision)
+
+
+def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
+    """Returns the error for a data-region list that only a witness reports."""
+    entries = {_entry(one) for one in known.regions} ^ {_entry(one) for one in told.regions}
+    invited = set(known.invitations) ^ set(told.invitations)
+    names = sorted({region.name for region, _ in entries} | {one.name for one in invited})
+    names += sorted({f"bucket {one.bucket}" for one in set(_pacts(known)) ^ set(_pacts(told))})
+    return Unavailable(
+        UNVOUCHED,
+        f"only the witness {witness.name} tells of a change in who is trusted, which concerns {names}",
+        hint="wait for a region that stores objects; if none comes back, and you made that change: "
+        f"`dwctl region believe {regions_digest(told)}`",
+    )
+
+
+def _pacts(charter: FederationConfig) -> list[Pact]:
+    """Returns the strong-bucket configs without their states. Their holders get objects, and their witnesses keys."""
+    return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
+
+
+def _entry(region: Region) -> tuple[Region, str]:
+    """Drops what failovers change, and how a witness is reached. Authorities stand apart, since `repr` hides them."""
+    state = RegionState.REMOVED if region.state is RegionState.REMOVED else RegionState.ACTIVE
+    region = replace(region, state=state, epoch=1, priority=0, labels=(), successor=0, seeding=False)
+    if region.witness:
+        region = replace(region, endpoints=(), authorities="")
+    return region, region.authorities

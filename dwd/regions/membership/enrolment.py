@@ -1,0 +1,111 @@
+"""How a cluster becomes a region: it founds a federation, or takes up an invitation.
+
+An invitation is a join token (`dwd.net.pki.tokens`) that the charter names. So the newcomer knows the inviter's
+authority before its first call, and that call is under mutual TLS too.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
+from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetTopology, ListBuckets
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.control.replication.schema import VERSION
+from dwd.net.pki.peers import check_cluster_id
+from dwd.net.pki.tokens import decode_token
+from dwd.net.pki.trust import authorities_of
+from dwd.regions.membership.config_gossip import CHANGE_SECONDS, authorities_in
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.core import config_changes
+from dwd.regions.membership.messages import Application, CharterNews
+from dwd.regions.membership.rpc.links import apply_with
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Enrolment:
+    """Both ends of joining. Every step may be repeated."""
+
+    cluster: ClusterId
+    meta: MetaClient
+    paxos: ConfigPaxos
+    clock: Clock
+
+    async def found(self, name: str, endpoints: tuple[str, ...], priority: int, *, deadline: float) -> Federation:
+        """Makes this cluster the first region. Raises InvalidArgument, Conflict, Unavailable."""
+        authorities = await self._authorities(deadline)
+        known = self.meta.view.federation()
+        if known is not None and known.own.name != name:
+            raise _taken(known)
+        region = Region(
+            number=RegionId(1),
+            name=name,
+            priority=priority,
+            cluster=self.cluster,
+            endpoints=endpoints,
+            authorities=authorities,
+        )
+        charter = config_changes.with_region(FederationConfig(identity=self.cluster, revision=1), region)
+        return await self.paxos.learn(encode_charter(charter), deadline=deadline)
+
+    async def join(self, text: str, endpoints: tuple[str, ...], *, deadline: float) -> Federation:
+        """Takes up the invitation in a token. Raises InvalidArgument, Conflict, Unavailable, and as `admit` does."""
+        token, authorities = decode_token(text, clock=self.clock), await self._authorities(deadline)
+        known = self.meta.view.federation()
+        if known is not None:
+            if all(region.cluster != token.cluster_id for region in known.others()):
+                raise _taken(known)
+            return known
+        buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
+        application = Application(
+            cluster=self.cluster, endpoints=endpoints, authorities=authorities, has_buckets=bool(buckets)
+        )
+        news = await apply_with(token, application, self.clock, deadline=deadline)
+        return await self.paxos.learn(news.charter, deadline=deadline)
+
+    async def admit(self, token: str, application: Application) -> CharterNews:
+        """Answers a cluster that holds the token of this id. Raises SafetyRefused, and as `amendments.admit` does."""
+        deadline = self.clock.monotonic() + CHANGE_SECONDS
+        check_cluster_id(application.cluster)
+        authorities_of(application.authorities.encode())
+        charter = (await self.paxos.federation(deadline=deadline)).charter
+        if application.has_buckets and any(one.token == token and one.witness for one in charter.invitations):
+            raise SafetyRefused(
+                "federation.witness_has_buckets",
+                "a witness stores nothing, and this cluster has buckets",
+                hint="invite it without --witness, or take an empty cluster",
+            )
+        amend = partial(
+            config_changes.admit,
+            token=token,
+            now_unix_ms=self.clock.unix_ms(),
+            cluster=application.cluster,
+            endpoints=application.endpoints,
+            authorities=application.authorities,
+        )
+        if amend(charter) != charter:  # a newcomer whose answer was lost is a voter already, and cannot vote yet
+            charter = await self.paxos.change(amend, deadline=deadline)
+        return CharterNews(revision=charter.revision, charter=encode_charter(charter))
+
+    async def _authorities(self, deadline: float) -> str:
+        topology = await self.meta.read(GetTopology(), deadline=deadline)
+        if self.meta.version(CONTROL_GROUP) < VERSION:
+            raise Unavailable(
+                "meta.version_needed",
+                "some node of this cluster may not know regions yet",
+                hint="try again once every node runs this release",
+            )
+        return authorities_in(topology)
+
+
+def _taken(known: Federation) -> Conflict:
+    return Conflict(
+        "federation.other",
+        f"this cluster is region {known.own.name} of a federation already",
+        hint="a cluster belongs to one federation, under one name, for its whole life",
+    )

@@ -1,0 +1,46 @@
+"""What regions say to each other about their charter."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import ClassVar
+
+from dwd.meta.core.control.replication.commands import CharterRow
+from dwd.regions.membership.ports import Ask, Audience
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CharterNews:
+    """The revision that a region has, with the charter where the asker's is older."""
+
+    revision: int
+    charter: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Greeting(Ask[CharterNews]):
+    """Tells which revision the asker has. The region learns `charter`, if one comes along from a member."""
+
+    audience: ClassVar[Audience] = Audience.REMOVED
+    revision: int
+    charter: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Ballot(Ask[CharterRow]):
+    """Asks a region to learn `charter`, and to vote on its successor as `VoteOnCharter` does."""
+
+    audience: ClassVar[Audience] = Audience.STALE
+    charter: bytes
+    ballot: int
+    proposal: bytes = b""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Application:
+    """What a cluster says of itself when it takes up an invitation. The answer is `CharterNews`."""
+
+    cluster: str
+    endpoints: tuple[str, ...]
+    authorities: str
+    has_buckets: bool

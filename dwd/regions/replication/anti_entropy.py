@@ -1,0 +1,199 @@
+"""Compares all buckets with the other regions: when an operator asks, on schedule, and after a link has healed.
+
+Feeds trust acknowledgements. This finds what a region has lost after giving them, as one that returns with old disks.
+Nothing of it is stored: a node that starts to lead control compares soon, and so does a region that was restored.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.crdt.merkle import LEAVES
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import CONTROL_GROUP, RegionId, Stamp, stamp_ms
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.replication.commands import SumAccounts
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.comparison import BucketDiff, Cause, Comparison
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.tree import Trees
+from dwd.runtime.worker import Progress
+
+EVERY_SECONDS = 3_600.0
+SETTLE_SECONDS = 20.0
+"""After a start or a healing the feeds go first: what they bring need not be listed."""
+AGAIN_SECONDS = 120.0
+"""After a pass that mended something, or could not compare everything."""
+PROOF_PAUSE_SECONDS_MIN = 0.5
+"""After a pass that proved nothing. It doubles up to AGAIN_SECONDS."""
+SLICE_SECONDS = 3.0
+SLICE_LINES_MAX = 200
+"""Buckets and examples after which a slice ends, so that it fits a message."""
+_OF_ONE_BUCKET = frozenset({"geo.bucket_unknown", "geo.not_shared", "geo.settings_behind", "geo.settings_unknown"})
+_EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING, RegionState.FENCED})
+
+_log = structlog.get_logger("dwd.geo")
+
+
+class Bookmark(NamedTuple):
+    """Where a pass goes on."""
+
+    bucket: str = ""
+    leaf: int = 0
+
+
+@dataclass(slots=True, kw_only=True)
+class _Pass:
+    due: float
+    silences: int
+    at: Bookmark = Bookmark()  # noqa: RUF009 - immutable
+    clean: bool = True
+
+
+@dataclass(slots=True, kw_only=True)
+class SyncCheck:
+    """The search for one pass that finds two regions equal in all that was written up to `since_unix_ms`.
+
+    Equal roots show that. While clients write, roots differ, and every differing entry must be newer and in transit.
+    Differences that only an operator can repair do not block the check: `left` counts them.
+    """
+
+    since_unix_ms: int
+    at: Bookmark = Bookmark()  # noqa: RUF009 - immutable
+    flaw: str = ""
+    """Why the latest pass proves nothing."""
+    left: int = 0
+    holds: bool = False
+    due: float = 0.0
+    pause_seconds: float = 0.0
+
+
+class AntiEntropy:
+    """Implements `Worker`, on the leader of control. `silences` counts the greetings that each region has missed."""
+
+    name = "geo.compare"
+    idle_seconds = 5.0
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock, silences: Mapping[RegionId, int]) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        self._silences = silences
+        self._passes: dict[RegionId, _Pass] = {}
+        self._healings: dict[RegionId, SyncCheck] = {}
+        self._trees = Trees(meta, clock)
+        self._trees.serve(links)
+
+    async def compare(
+        self, own: Region, other: Region, start: Bookmark, *, bucket: str = "", mend: bool
+    ) -> tuple[list[BucketDiff], Bookmark | None]:
+        """Compares the buckets that both regions hold, or this one, for a few seconds. Returns where to go on, if
+        anywhere. Errors stand in the findings; one that concerns more than its bucket ends the pass.
+        """
+        view, pause_at = self._meta.view, self._clock.monotonic() + SLICE_SECONDS
+        results: list[BucketDiff] = []
+        for name in [bucket] if bucket else [row.name for row in view.buckets()]:
+            settings = readable_replication(view, name)
+            if name < start.bucket or (settings is not None and not all(map(settings.holds, (own, other)))):
+                continue
+            lines = sum(1 + len(one.examples) for one in results)
+            if results and (lines >= SLICE_LINES_MAX or self._clock.monotonic() >= pause_at):
+                return results, Bookmark(name)
+            found, identity = BucketDiff(bucket=name, region=other), view.shared_bucket(name)
+            results.append(found)
+            try:
+                partial = frozenset(one.number for one in (own, other) if view.replication(name).is_filtered(one))
+                found.by_rules = bool(partial)
+                comparison = Comparison(
+                    trees=self._trees,
+                    links=self._links,
+                    clock=self._clock,
+                    identity=identity,
+                    mend=mend,
+                    found=found,
+                    partial=partial,
+                )
+                if (
+                    leaf := await comparison.run(start.leaf if name == start.bucket else 0, pause_at=pause_at)
+                ) < LEAVES:
+                    return results, Bookmark(name, leaf)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                found.trouble = error
+                if error.code not in _OF_ONE_BUCKET:
+                    break
+        return results, None
+
+    async def prove(self, own: Region, other: Region, proof: SyncCheck) -> bool:
+        """Takes a proof one slice further, and mends what is missing. Returns whether it holds. Raises DwError."""
+        if proof.holds or self._clock.monotonic() < proof.due:
+            return proof.holds
+        if proof.at == Bookmark():
+            proof.flaw, proof.left = "", 0
+        accounts = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        clashing = {one.name for one in accounts.unsettled}
+        results, following = await self.compare(own, other, proof.at, mend=True)
+        for found in results:
+            proof.left += found.counts[Cause.DAMAGED] + found.counts[Cause.REFUSED]
+            if found.trouble is not None:
+                if found.bucket not in clashing or found.trouble.code not in _OF_ONE_BUCKET:
+                    proof.flaw = found.trouble.message
+            elif found.counts[Cause.MISSING] or 0 < stamp_ms(Stamp(found.oldest)) <= proof.since_unix_ms:
+                proof.flaw = f"bucket {found.bucket} differs from that of {other.name}"
+        proof.at, proof.holds = following or Bookmark(), following is None and not proof.flaw
+        if following is None and proof.flaw:
+            proof.pause_seconds = min(max(2 * proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN), AGAIN_SECONDS)
+            proof.due = self._clock.monotonic() + proof.pause_seconds
+        return proof.holds
+
+    def doubt(self, region: RegionId) -> None:
+        """Opens a healing anew: the region is, or just was, out of reach."""
+        due = self._clock.monotonic() + self.idle_seconds
+        self._healings[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
+
+    def is_healing(self, region: RegionId) -> bool:
+        """Returns whether the region was doubted, and not found equal since."""
+        return region in self._healings and not self._healings[region].holds
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None or federation.own.state not in _EXCHANGING or not self._meta.leads(CONTROL_GROUP):
+            self._passes.clear()
+            return Progress.IDLE
+        progress = Progress.IDLE
+        for region in federation.peers():
+            silences, now = self._silences.get(region.number, 0), self._clock.monotonic()
+            known = self._passes.get(region.number)
+            if region.state not in _EXCHANGING:
+                self._passes.pop(region.number, None)
+            elif known is None or (known.silences != silences and known.due > now + SETTLE_SECONDS):
+                self._passes[region.number] = _Pass(due=now + SETTLE_SECONDS, silences=silences)
+            elif known.due <= now:
+                await self._go_on(federation, region, known)
+                progress = Progress.BUSY
+            if region.state in _EXCHANGING and self.is_healing(region.number):
+                proof = self._healings[region.number]
+                if await self.prove(federation.own, region, proof):
+                    _log.info("a healing is closed by comparison", region=region.name, left_to_operators=proof.left)
+                elif proof.at != Bookmark():
+                    progress = Progress.BUSY
+        return progress
+
+    async def _go_on(self, federation: Federation, region: Region, state: _Pass) -> None:
+        results, following = await self.compare(federation.own, region, state.at, mend=True)
+        for found in results:
+            missing, damaged = found.counts[Cause.MISSING], found.counts[Cause.DAMAGED]
+            state.clean = state.clean and not missing and found.trouble is None
+            if missing or damaged:
+                _log.warning("regions differ", region=region.name, bucket=found.bucket, resent=missing, damaged=damaged)
+        if following is not None:
+            state.at = following
+        else:
+            due = self._clock.monotonic() + (EVERY_SECONDS if state.clean else AGAIN_SECONDS)
+            self._passes[region.number] = _Pass(due=due, silences=state.silences)

@@ -1,0 +1,178 @@
+"""Tells another region what this one holds in some slots, so that the other may delete its own copies.
+
+Invariant: only a region that holds all of the bucket answers, and not while it drops its own copies. A region declares
+its job before it asks, so two regions never rely on each other.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import ClassVar
+
+from dwd.base.crdt.clock import covers
+from dwd.base.crdt.register import NO_DOT
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
+from dwd.base.regions import Region
+from dwd.base.units import DAY_MS
+from dwd.meta.core.command_versions import require_version
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO
+from dwd.meta.core.shard.replication.anti_entropy_queries import Sighting
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, Copy, DropCopies
+from dwd.meta.core.shard.replication.queries import FindEntries, GetDelivery
+from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
+from dwd.meta.view import ControlView
+from dwd.objects.context import Context
+from dwd.objects.read_through import open_seeding
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.receiver import unknown_bucket
+from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, drop_job, shares_of
+
+NOT_WHOLE = "geo.not_whole"
+BUCKET_GONE = "geo.bucket_gone"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Held:
+    """The register in a slot, as far as a comparison needs it. Without one, `dot` is 0."""
+
+    dot: Stamp = NO_DOT
+    dated: Stamp = NO_DOT
+    lives: bool = False
+    vector: tuple[Stamp, ...] = ()
+    edits: tuple[Stamp, ...] = ()
+    horizon: int = 0
+    """Deletions up to this position may be forgotten."""
+    has_replacement: bool = False
+    """It closes a conflict record whose contents were kept, and is not about to be collected."""
+
+    def has_deleted(self, one: Sighting) -> bool:
+        """Returns whether this is a tombstone that had seen the version with all its edits."""
+        is_later = (self.dated, self.dot) > one.rank
+        return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
+
+    def has_overruled(self, one: Sighting) -> bool:
+        """Returns whether this is what a strategy has written in the place of the version."""
+        return self.lives and self.dated == one.dated and self.dot > one.dot
+
+    def may_have_deleted(self, one: Sighting) -> bool:
+        """Returns whether the slot is empty, and a tombstone of the version could have been collected."""
+        return not self.dot and self.horizon > one.dot
+
+    def may_follow_deletion_of(self, one: Sighting) -> bool:
+        """Returns whether this is a later write, which knows nothing of the version if that was deleted in between."""
+        return self.dated > one.dated and self.horizon > one.dot
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopiesAnswer:
+    """One for each slot that was asked for, in that order."""
+
+    held: tuple[Held, ...]
+
+    def paired(self, asked: Sequence[Sighting]) -> Iterator[tuple[Sighting, Held]]:
+        """Raises Corrupt unless the lengths are equal."""
+        if len(asked) != len(self.held):
+            raise Corrupt("geo.malformed", "a region did not answer for each version")
+        return zip(asked, self.held, strict=True)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskAboutCopies(Ask[CopiesAnswer]):
+    """Asks what a region holds. Refused: Conflict geo.not_whole, geo.bucket_gone. With `leaving`, it is also refused
+    while the region takes the asker for a holder.
+    """
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    slots: tuple[Slot, ...]
+    leaving: bool = False
+
+
+class CopyCheck:
+    """Answers `AskAboutCopies`."""
+
+    def __init__(self, context: Context) -> None:
+        self._meta, self._clock = context.meta, context.clock
+
+    def serve(self, links: Links) -> None:
+        """Begins to answer other regions."""
+        links.serve(AskAboutCopies, self._copies)
+
+    async def _copies(self, asker: Region, ask: AskAboutCopies) -> CopiesAnswer:
+        if len(ask.slots) > STEP_ROWS:
+            raise InvalidArgument("geo.malformed", f"at most {STEP_ROWS} versions are asked about at once")
+        await self._require_whole(asker, ask.bucket, ask.identity)
+        view, found = self._meta.view, dict[Slot, Held]()
+        if ask.leaving:
+            await self._require_left(asker, ask.bucket)
+        by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
+        for slot in ask.slots:
+            by_group[view.group_of(ask.bucket, slot.key)].append(slot)
+        for group, slots in by_group.items():
+            query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
+            answer = await self._meta.read_group(group, query, deadline=self._soon())
+            horizon = max(answer.horizon, view.bucket_revived(ask.bucket, ask.identity))
+            found |= dict.fromkeys(slots, Held(horizon=horizon))
+            for entry in answer.entries:
+                one = entry.register
+                found[entry.slot] = Held(
+                    dot=one.dot,
+                    dated=one.dated,
+                    lives=not one.deleted,
+                    vector=one.vector,
+                    edits=one.notes.seen,
+                    horizon=horizon,
+                    has_replacement=one.replacement is not None and await self._is_kept(ask.bucket, entry),
+                )
+        await self._require_whole(asker, ask.bucket, ask.identity)  # it was whole for all the time of the reading
+        return CopiesAnswer(held=tuple(found[slot] for slot in ask.slots))
+
+    async def _is_kept(self, bucket: str, tombstone: SharedEntry) -> bool:
+        """Returns whether it stays for another day, or because some region has yet to take it."""
+        if stamp_ms(tombstone.changed) > self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS:
+            return True
+        query = GetDelivery(bucket=bucket, slot=tombstone.slot)
+        delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._soon())
+        return len(delivery.reached) < len(delivery.filters)
+
+    async def _require_left(self, asker: Region, bucket: str) -> None:
+        """Every shard must have ended the asker's feed, so that a later one offers it everything again."""
+        require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
+        follows = self._meta.view.replication(bucket).holds(asker)
+        for group in self._meta.holders(bucket):
+            share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._soon())).get(bucket)
+            follows = follows or share is None or any(feed.region == asker.number for feed in share.feeds)
+        if follows:
+            raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+
+    async def _require_whole(self, asker: Region, name: str, identity: int) -> None:
+        if asker.witness:
+            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+        row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
+        view, federation = self._meta.view, self._meta.view.federation()
+        if view.shared_bucket(name) != identity:
+            notes = view.bucket_notes(name, identity)
+            if notes.seen and not (notes.values(LIVE) or notes.values(MERGED_INTO)):
+                raise Conflict(BUCKET_GONE, f"bucket {name} was deleted")
+        if row is None or row != view.bucket(name) or federation is None or view.shared_bucket(name) != identity:
+            raise unknown_bucket(name)
+        own, settings = federation.own, view.replication(name)
+        if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
+            raise Conflict(NOT_WHOLE, f"region {own.name} does not hold all of bucket {name} yet")
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def drops(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupId, DropCopies]:
+    """Returns the command for each shard that has some of the copies."""
+    by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
+    for copy in copies:
+        by_group[view.group_of(bucket, copy.slot.key)].append(copy)
+    return {group: DropCopies(bucket=bucket, copies=tuple(some)) for group, some in by_group.items()}

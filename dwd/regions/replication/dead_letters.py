@@ -1,0 +1,41 @@
+"""Changes that another region has refused: finding them, and having them tried again."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+from dwd.base.ids import RegionId
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.anti_entropy_queries import Sighting, SurveyFailures
+from dwd.meta.core.shard.replication.rows import Debt, Slot
+from dwd.regions.replication.horizon_check import has_outlived_bucket
+from dwd.regions.replication.tree import owe
+
+
+async def pages(
+    meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", deadline: float
+) -> AsyncIterator[list[Sighting]]:
+    """Yields the dead letters of a bucket, or of one key. Raises as `MetaClient` does."""
+    for group in (meta.view.group_of(bucket, key),) if key else meta.holders(bucket):
+        query = SurveyFailures(bucket=bucket, region=region, parked=True, after=Slot(key=key, name=0))
+        while True:
+            page = await meta.read_group(group, query, deadline=deadline)
+            wanted = [one for one in page.sightings if key in {"", one.slot.key}]
+            yield wanted
+            if not page.more or len(wanted) < len(page.sightings):
+                break
+            query = replace(query, after=wanted[-1].slot)
+
+
+async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float) -> int:
+    """Makes dead letters due now, and returns how many. Those that are refused again are parked again."""
+    count = 0
+    async for page in pages(meta, bucket, region, key=key, deadline=deadline):
+        debts = []
+        for one in page:
+            reason = one.reason if has_outlived_bucket(one.reason) and not force else ""
+            debts.append(Debt(slot=one.slot, changed=one.changed, reason=reason, forced=force))
+        await owe(meta, bucket, region, debts, deadline=deadline)
+        count += len(debts)
+    return count

@@ -1,0 +1,158 @@
+"""Checks old versions against the tombstone horizons of other regions, which may have deleted and forgotten them.
+
+A region knows up to when it has collected tombstones, and rejects older versions. One that joined later has no such
+horizon, and cannot tell its seed from stale data on old disks. So it accepts only what no other region would reject.
+
+Hazard: fenced and removed regions are not asked, or no region could be seeded to replace a lost one.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, Unavailable
+from dwd.base.ids import GroupId, Stamp, stamp_ms
+from dwd.base.regions import Region, RegionState
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.merge import maybe_deleted
+from dwd.meta.core.shard.replication.queries import FindEntries
+from dwd.meta.core.shard.replication.rows import Debt, Slot
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.messages import OFFERED_MAX, Acknowledgement, Offer, Offered, failed
+from dwd.regions.replication.object_replicator import ObjectReplicator
+from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, require_holders
+from dwd.runtime.concurrency import for_each_concurrent
+
+DOUBT_MS = TOMBSTONE_MS_MIN - 3_600_000
+"""No region has forgotten the deletion of a younger version, even with a clock that is an hour ahead."""
+ASK_SECONDS = 10.0
+_EMPTIED = "geo.bucket_was_deleted"
+OUTLIVED_BUCKET = failed(
+    Conflict(
+        _EMPTIED,
+        "the region had this version before the bucket was deleted, so it was probably deleted too",
+        hint="delete it where it is left, or force it in if it is to exist",
+    )
+)
+"""The sender's own refusal. The receiver cannot tell: its tombstones went with the bucket."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Doubt:
+    """A version, and when its sender last had reason to believe that it exists."""
+
+    slot: Slot
+    vouched: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoubtsAnswer:
+    """The slots that the region may have deleted and forgotten."""
+
+    slots: tuple[Slot, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskAboutDoubts(Ask[DoubtsAnswer]):
+    """Asks which of these versions a region would refuse as too old."""
+
+    bucket: str
+    identity: int
+    doubts: tuple[Doubt, ...]
+
+
+class HorizonCheck:
+    """Asks and answers `AskAboutDoubts`."""
+
+    def __init__(self, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        links.serve(AskAboutDoubts, self._answer)
+
+    async def objections(self, sender: Region, offer: Offer, new: Iterable[Offered]) -> dict[Slot, Acknowledgement]:
+        """Returns the answers for those `new` versions that are not to be taken. Young ones cost no call."""
+        view, old_unix_ms = self._meta.view, self._clock.unix_ms() - DOUBT_MS
+        old = (one for one in new if one.content is not None and stamp_ms(one.vouched) < old_unix_ms)
+        doubts = tuple(Doubt(slot=one.slot, vouched=one.vouched) for one in old)
+        if not doubts or (federation := view.federation()) is None:
+            return {}
+        request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)
+        peers = filter(view.replication(offer.bucket).holds_all, federation.peers())
+        return await _objections(
+            self._links, [one for one in peers if one.number != sender.number], request, self._soon()
+        )
+
+    async def _answer(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
+        view, bucket = self._meta.view, request.bucket
+        if len(request.doubts) > OFFERED_MAX:
+            raise InvalidArgument("geo.malformed", f"at most {OFFERED_MAX} versions are asked about at once")
+        require_holders(view, bucket, asking)
+        by_group: defaultdict[GroupId, list[Doubt]] = defaultdict(list)
+        for doubt in request.doubts if view.shared_bucket(bucket) == request.identity else ():
+            by_group[view.group_of(bucket, doubt.slot.key)].append(doubt)
+        slots: list[Slot] = []
+        for group, doubts in by_group.items():
+            query = FindEntries(bucket=bucket, slots=tuple(doubt.slot for doubt in doubts))
+            answer = await self._meta.read_group(group, query, deadline=self._soon())
+            known = {entry.slot for entry in answer.entries}
+            slots += [doubt.slot for doubt in doubts if doubt.slot not in known and doubt.vouched < answer.horizon]
+        return DoubtsAnswer(slots=tuple(slots))
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + ASK_SECONDS
+
+
+def has_outlived_bucket(reason: str) -> bool:
+    """Returns whether a retry-queue entry with this reason is sent only by force."""
+    return _EMPTIED in reason
+
+
+async def vouch_for(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
+    """Forces the queue entries that earlier rules left out, since they may be older than the receiver's tombstones.
+
+    An entry is unchanged if another holder objects or is silent. If the version exists, that holder sends it too.
+    """
+    view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
+    settings, federation = view.replication(bucket), view.federation()
+    peers = filter(settings.knows_all, () if federation is None else federation.peers())
+    knowing = [one for one in peers if one.number != replicator.region.number]
+    anew = {debt.slot: debt.changed for debt in owed if debt.changed <= sifted}
+    old = [Doubt(slot=slot, vouched=at) for slot, at in anew.items() if stamp_ms(at) < clock.unix_ms() - DOUBT_MS]
+    for first in range(0, len(old), OFFERED_MAX):
+        ask = AskAboutDoubts(
+            bucket=bucket, identity=replicator.identity, doubts=tuple(old[first : first + OFFERED_MAX])
+        )
+        for slot in await _objections(replicator.links, knowing, ask, clock.monotonic() + ASK_SECONDS):
+            anew.pop(slot, None)
+    return [replace(debt, forced=True, parked=False, due_unix_ms=0) if debt.slot in anew else debt for debt in owed]
+
+
+async def _objections(
+    links: Links, holders: list[Region], request: AskAboutDoubts, deadline: float
+) -> dict[Slot, Acknowledgement]:
+    found: dict[Slot, Acknowledgement] = {}
+
+    async def ask(region: Region) -> None:
+        try:
+            answer = await links.ask(region, request, deadline=deadline)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            for doubt in request.doubts:
+                found.setdefault(doubt.slot, failed(_unconfirmed(region, error)))
+        else:
+            found.update(dict.fromkeys(answer.slots, failed(maybe_deleted())))
+
+    asked = [one for one in holders if one.state is not RegionState.FENCED]
+    await for_each_concurrent(asked, ask, at_once=len(asked))
+    return found
+
+
+def _unconfirmed(region: Region, error: DwError) -> Unavailable:
+    return Unavailable(
+        "geo.age_unconfirmed",
+        f"the version is a week old, and region {region.name} cannot be asked whether it was deleted ({error.code})",
+        hint="bring that region back, fail it over, or remove it",
+    )

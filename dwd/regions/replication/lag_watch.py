@@ -1,0 +1,139 @@
+"""Keeps the latest backlogs on every node, for metrics and for whoever cannot wait for the shards.
+
+A shard is read again only when this node's replica of it has moved, or control has changed.
+
+Hazard: a replica that is cut off does not move either. So shards led elsewhere are read every DOUBT_SECONDS anyway.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import partial
+
+from dwd.base.clock import Clock
+from dwd.base.ids import GroupId, LogIndex
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.rows import Backlog
+from dwd.regions.replication.lag import Lag, lag_of, shard_backlogs, summed
+from dwd.runtime.observability.metrics import Audience, Gauge, Reading, gauge
+from dwd.runtime.worker import Progress
+
+LOOK_SECONDS = 1.0
+REST_FACTOR = 10
+"""A scan is followed by a rest of so many times its length: counting a long backlog takes a while."""
+REST_SECONDS_MAX = 30.0
+DOUBT_SECONDS = 30.0
+SCAN_SECONDS = 20.0
+
+_GAUGES: dict[Gauge, Callable[[Lag], float]] = {
+    gauge(
+        "dwd.geo.lag.age",
+        "Age of the oldest change that a region lacks",
+        "s",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.seconds,
+    gauge(
+        "dwd.geo.lag.operations",
+        "Changes that a region lacks",
+        "{change}",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.operations,
+    gauge(
+        "dwd.geo.lag.size", "Bytes of objects that a region lacks", "By", labels=("region",), needed_by=Audience.ON_CALL
+    ): lambda lag: lag.bytes,
+    gauge(
+        "dwd.geo.lag.dead_letters",
+        "Changes that a region has refused",
+        "{change}",
+        labels=("region",),
+        needed_by=Audience.ON_CALL,
+    ): lambda lag: lag.parked,
+}
+_STALENESS = gauge("dwd.geo.lag.staleness", "Time since this node last knew the lag", "s", needed_by=Audience.ON_CALL)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Scan:
+    position: LogIndex
+    control: int
+    began: float
+    backlogs: tuple[Backlog, ...]
+
+
+class LagWatch:
+    """Implements `Worker`. `backlogs` is what `dwd.regions.replication.lag.backlogs` would have returned `age_seconds`
+    ago.
+    """
+
+    name = "geo.lag"
+
+    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
+        self._meta = meta
+        self._clock = clock
+        self._scans: dict[GroupId, _Scan] = {}
+        self._control = 0
+        self._known_at = float("-inf")
+        self._by_bucket: dict[str, list[Backlog]] = {}
+        self._by_region: dict[str, Lag] = {}
+        self.backlogs: tuple[Backlog, ...] = ()
+        self.idle_seconds = LOOK_SECONDS
+
+    @property
+    def age_seconds(self) -> float:
+        """How long ago the backlogs were true; infinite before the first scan."""
+        return self._clock.monotonic() - self._known_at
+
+    def of_bucket(self, bucket: str) -> tuple[Backlog, ...]:
+        """Returns the backlogs of one bucket, cheaply enough for each request."""
+        return tuple(self._by_bucket.get(bucket, ()))
+
+    def by_shard(self) -> dict[GroupId, tuple[Backlog, ...]]:
+        """Returns the backlogs before they were summed."""
+        return {group: scan.backlogs for group, scan in self._scans.items()}
+
+    def control_changed(self) -> None:
+        """Has every shard read anew."""
+        self._control += 1
+
+    @contextmanager
+    def exported(self) -> Iterator[None]:
+        """Feeds the gauges meanwhile. Each node tells of the whole region: take their maximum, not their sum."""
+        with ExitStack() as stack:
+            for instrument, pick in _GAUGES.items():
+                stack.callback(instrument.watch(partial(self._reading, pick)))
+            stack.callback(_STALENESS.watch(lambda: self.age_seconds if self._by_region else ()))
+            yield
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None:
+            return Progress.IDLE
+        began, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        self._scans = {group: await self._scan(group) for group in self._meta.shards()}
+        self.backlogs = summed(one for scan in self._scans.values() for one in scan.backlogs)
+        self._by_bucket = {}
+        for one in self.backlogs:
+            self._by_bucket.setdefault(one.bucket, []).append(one)
+        self._by_region = {
+            region.name: lag_of([one for one in self.backlogs if one.region == region.number], now_unix_ms)
+            for region in federation.peers()
+        }
+        self._known_at = began
+        self.idle_seconds = min(max(LOOK_SECONDS, (self._clock.monotonic() - began) * REST_FACTOR), REST_SECONDS_MAX)
+        return Progress.IDLE
+
+    async def _scan(self, group: GroupId) -> _Scan:
+        position, control, now = self._meta.position(group), self._control, self._clock.monotonic()
+        known = self._scans.get(group)
+        unmoved = known is not None and position > 0 and (known.position, known.control) == (position, control)
+        if known is not None and unmoved and (self._meta.leads(group) or now < known.began + DOUBT_SECONDS):
+            return known
+        found = await shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
+        return _Scan(position=position, control=control, began=now, backlogs=tuple(found))
+
+    def _reading(self, pick: Callable[[Lag], float]) -> Reading:
+        return [(pick(lag), {"region": name}) for name, lag in self._by_region.items()]

@@ -1,0 +1,102 @@
+"""Gives the object API its quorums and the RPO guard, and answers the quorums of other regions."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+
+from dwd.base.errors import Busy
+from dwd.base.ids import stamp_ms
+from dwd.base.regions import Federation, Region
+from dwd.base.replication import Replication, RpoGuard
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.queries import KeyStateAnswer
+from dwd.objects.context import Context
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.lag_watch import LagWatch
+from dwd.regions.replication.messages import Acknowledgement
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.quorum import AskKeyState, AskToCarry, Quorum, key_state
+from dwd.regions.replication.read_through_server import bucket_asked_for
+from dwd.regions.replication.sender import Sender
+from dwd.runtime.observability.metrics import Audience, counter
+
+PAUSE_SECONDS_MAX = 1.0
+"""How long a write is held up once the lag has reached the RPO."""
+
+_GUARDED = counter(
+    "dwd.geo.rpo.guarded",
+    "Writes that the RPO guard slowed or refused, by outcome",
+    "{request}",
+    labels=("outcome",),
+    needed_by=Audience.ON_CALL,
+)
+
+
+class Levels:
+    """Implements `OtherRegions`."""
+
+    def __init__(self, *, context: Context, links: Links, sender: Sender, lag: LagWatch) -> None:
+        self._context = context
+        self._meta, self._clock = context.meta, context.clock
+        self._links, self._sender, self._lag = links, sender, lag
+
+    def serve(self) -> None:
+        """Begins to answer the object API and other regions."""
+        self._context.regions.port = self
+        self._links.serve(AskKeyState, self._key_state)
+        self._links.serve(AskToCarry, self._carry)
+
+    def majority(
+        self, federation: Federation, row: BucketRow, settings: Replication, key: str, *, deadline: float
+    ) -> Quorum:
+        return Quorum(
+            context=self._context,
+            links=self._links,
+            replicator=self._sender.replicator,
+            own=federation.own,
+            peers=tuple(filter(settings.holds_all, federation.peers())),
+            row=row,
+            key=key,
+            deadline=deadline,
+        )
+
+    async def guard(self, row: BucketRow, settings: Replication, *, deadline: float) -> None:
+        if settings.rpo_guard is RpoGuard.OFF or not settings.rpo_seconds:
+            return
+        seconds, reason = self._lag_at_most(row.name)
+        if settings.rpo_guard is RpoGuard.REFUSE and seconds >= settings.rpo_seconds:
+            _GUARDED.add(outcome="refused")
+            raise Busy(
+                "geo.rpo_exceeded",
+                f"bucket {row.name} promises an RPO of {settings.rpo_seconds} s, and {reason}",
+                hint=f"try again later, or give the promise up: dwctl geo bucket {row.name} --rpo-guard slow",
+            )
+        if pause := pause_seconds(seconds, settings.rpo_seconds):
+            _GUARDED.add(outcome="slowed")
+            await asyncio.sleep(min(pause, (deadline - self._clock.monotonic()) / 2))
+
+    def _lag_at_most(self, bucket: str) -> tuple[float, str]:
+        """Returns seconds and their reason. What was written since the last look may all be waiting."""
+        unseen, federation = self._lag.age_seconds, self._meta.view.federation()
+        worst = min(self._lag.of_bucket(bucket), key=lambda backlog: backlog.oldest, default=None)
+        if worst is not None and federation is not None:
+            seconds = (self._clock.unix_ms() - stamp_ms(worst.oldest)) / 1000
+            if seconds >= unseen:
+                return seconds, f"region {federation.charter.numbered(worst.region).name} is {seconds:.0f} s behind"
+        return unseen, "its lag is not known yet" if math.isinf(
+            unseen
+        ) else f"its lag was last known {unseen:.0f} s ago"
+
+    async def _key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
+        bucket_asked_for(self._meta.view, asking, request.query.bucket, request.query.identity)
+        return await key_state(self._meta, request.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+
+    async def _carry(self, asking: Region, request: AskToCarry) -> Acknowledgement:
+        row = bucket_asked_for(self._meta.view, asking, request.bucket, request.identity)
+        return await self._sender.replicator(asking, row).carry(request.slot)
+
+
+def pause_seconds(lag_seconds: float, rpo_seconds: int) -> float:
+    """Returns how long a write waits: not at all up to half the RPO, then longer in proportion."""
+    return PAUSE_SECONDS_MAX * min(max(2 * lag_seconds / rpo_seconds - 1, 0.0), 1.0)

@@ -1,0 +1,118 @@
+"""What regions say to each other about objects. The sender offers; the receiver says what it lacks."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+from typing import ClassVar
+
+from dwd.base.crdt.register import Register
+from dwd.base.errors import DwError
+from dwd.base.ids import Stamp
+from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.regions.membership.ports import Ask
+
+OFFERED_MAX = 100
+"""Versions in one offer."""
+REASON_CHARACTERS_MAX = 300
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Piece:
+    """A block, or the inline bytes of a version. `length`, `crc32c`, `plain` and `packing` are as in the sender's
+    `StoredBlock`; `wire_packing` says what was done to `data` for the way.
+    """
+
+    data: bytes = field(repr=False)
+    wire_packing: int
+    length: int
+    crc32c: int
+    plain: int = 0
+    packing: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offered:
+    """One version. The sealing of `content` holds the data key unwrapped, unless a customer's key wraps it."""
+
+    slot: Slot
+    register: Register
+    vouched: Stamp
+    """As in `MergeRemote`."""
+    content: Content | None = None
+    inline: Piece | None = None
+    block: Piece | None = None
+    left_out: bool = False
+    """No rule chooses it for the receiver, so it comes without content."""
+    without_replacement: bool = False
+    """It closes a conflict record, and the receiver will never get the replacement
+    (`dwd.regions.replication.replacements`).
+    """
+    replacement_overwritten: bool = False
+    """The replacement has left no record that the receiver lacks, so a write that covers it ends the wait."""
+
+
+class Reception(IntEnum):
+    """What a region did with a version."""
+
+    TAKEN = 0
+    """It holds the version durably, or one that wins over it; or rules leave the version out."""
+    WANTED = 1
+    """It needs the bytes, or the replacement of the conflict record that is closed."""
+    DEFERRED = 2
+    """It cannot take it now, for a reason that passes by itself."""
+    REFUSED = 3
+    """It will not take it until somebody acts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Acknowledgement:
+    """The answer about one version. `offset` is the first byte that is wanted."""
+
+    reception: Reception
+    offset: int = 0
+    reason: str = ""
+
+
+TAKEN = Acknowledgement(reception=Reception.TAKEN)
+WANTED = Acknowledgement(reception=Reception.WANTED)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferAnswer:
+    """One acknowledgement for each version, in their order."""
+
+    acknowledgements: tuple[Acknowledgement, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Offer(Ask[OfferAnswer]):
+    """Asks a region to merge versions into the bucket of that name and identity."""
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    versions: tuple[Offered, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OfferPiece(Ask[Acknowledgement]):
+    """Asks a region to stage the next block of a large version, as `StageRemote` does."""
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    slot: Slot
+    dot: Stamp
+    storage_class: str
+    part: int
+    within: int
+    salt: bytes
+    piece: Piece
+
+
+def failed(error: DwError) -> Acknowledgement:
+    """Returns what an error means for the version that met it."""
+    reason = f"{error}; {error.hint}" if error.hint else str(error)
+    reception = Reception.DEFERRED if error.retryable else Reception.REFUSED
+    return Acknowledgement(reception=reception, reason=reason[:REASON_CHARACTERS_MAX])

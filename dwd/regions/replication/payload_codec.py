@@ -1,0 +1,176 @@
+"""Encodes versions for sending to another region, and decodes received ones for storage.
+
+Blocks are sent as stored, compressed and encrypted, and are erasure-coded again with the receiver's profile. Only the
+object's data key is rewrapped. So no region needs another's keys, and objects with customer keys replicate too.
+
+Invariant: a piece is stored only with the checksum that its first region computed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import TypeVar
+
+from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.checksum import crc32c
+from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.ids import Stamp
+from dwd.base.limits import INLINE_BYTES_MAX, PACKED_BLOCK_BYTES_MAX
+from dwd.blocks.members import read_member
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.put import INLINE_SEALING_BYTES_MAX
+from dwd.meta.core.shard.replication.rows import Content, Parcel
+from dwd.meta.core.shard.rows import PlacedBlock
+from dwd.net.keys.data_keys import Scheme, WrappingKey, decode_key_envelope, encode_key_envelope
+from dwd.objects.at_rest import ObjectKeys, Unsealer, owner_of
+from dwd.objects.context import Context, policy_for
+from dwd.objects.core.headers import decode_more, encode_headers
+from dwd.objects.core.packing import PackedBlock, Packer
+from dwd.objects.upload import HASH_INLINE_BYTES_MAX, Target
+from dwd.regions.replication.messages import Offered, Piece
+from dwd.runtime.files import Buffer
+
+A = TypeVar("A")
+
+_FOR_THE_WIRE = Packer(level=1, cipher=None)
+
+
+def offered(keys: ObjectKeys, row: BucketRow, parcel: Parcel, vouched: Stamp) -> Offered:
+    """Returns a version as it is offered, without its blocks. Raises as `ObjectKeys` does."""
+    slot, content, inline = parcel.entry.slot, parcel.content, None
+    if content is not None:
+        content = bare_content(keys, row, slot.key, content)
+    if parcel.inline is not None:
+        data = keys.bucket(row).inline.open(parcel.inline, context=owner_of(row.name, slot.key))
+        inline = _compressed(Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data)))
+    return Offered(
+        slot=slot,
+        register=parcel.entry.register,
+        vouched=vouched,
+        content=content,
+        inline=inline,
+        left_out=parcel.left_out,
+    )
+
+
+def bare_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
+    """Returns the content without this region's wrapping of its data key. Raises as `ObjectKeys` does, and Corrupt."""
+    if not content.sealing:
+        return content
+    return replace(content, sealing=_rewrapped(keys, row, key, content.sealing, WrappingKey.unwrap))
+
+
+async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
+    """Returns an extent in the form that is sent. Raises as `BlockStore.read` does."""
+    piece = await read_extent(context, placed, deadline=deadline)
+    return piece if placed.content.packing else await _beside(context, _compressed, piece)
+
+
+async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
+    """Returns an extent as a block of its own. Raises as `BlockStore.read` does."""
+    owned = placed.owned
+    stored, owner = placed.content, Owner(bucket=owned.bucket, key=owned.key)
+    data = await read_member(
+        context.blocks, owned.stored, placed.member, owner=owner, offset=0, length=stored.length, deadline=deadline
+    )
+    piece = Piece(
+        data=b"".join(data),
+        wire_packing=0,
+        length=stored.length,
+        crc32c=stored.crc32c,
+        plain=stored.plain,
+        packing=stored.packing,
+    )
+    if placed.length:
+        piece = await asyncio.get_running_loop().run_in_executor(context.hashing, _cut, piece, placed)
+    return piece
+
+
+def own_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content) -> Content:
+    """Returns the content as this region keeps it. Raises as `ObjectKeys` does, and Corrupt."""
+    headers = decode_more(content.headers)
+    if headers.restored_until_ms:  # the restored copy is the other region's
+        content = replace(content, headers=encode_headers(replace(headers, restored_until_ms=0)))
+    if content.sealing:
+        content = replace(content, sealing=_rewrapped(keys, row, key, content.sealing, WrappingKey.wrap))
+    return content
+
+
+def own_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
+    """Returns inline bytes, encrypted with this region's bucket key. Raises Corrupt, InvalidArgument."""
+    data = _verified(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
+    return keys.bucket(row).inline.seal(data, context=owner_of(row.name, key))
+
+
+async def store_piece(context: Context, target: Target, piece: Piece, *, deadline: float) -> StoredBlock:
+    """Writes a block to this region's devices. Raises Corrupt, InvalidArgument, and as `BlockStore.write` does."""
+    policy = policy_for(context, target.row, target.storage_class)
+    owner = Owner(bucket=target.row.name, key=target.key)
+    if not 0 < piece.length <= PACKED_BLOCK_BYTES_MAX:
+        raise InvalidArgument("geo.malformed", f"a block has 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
+    async with context.budgets.writing.holding(piece.length, deadline=deadline, line=__name__):
+        data = await _beside(context, partial(_verified, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
+        stored = await context.blocks.write(data, policy=policy, owner=owner, deadline=deadline)
+    return replace(stored, plain=piece.plain, packing=piece.packing)
+
+
+def opened(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buffer:
+    """Returns the bytes of the object that a block holds. Raises Corrupt, InvalidArgument."""
+    data, plain = _verified(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
+    if not 0 < plain <= PACKED_BLOCK_BYTES_MAX:
+        raise InvalidArgument("geo.malformed", f"a block has 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
+    packed = unsealer.block(packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt)
+    return data if packed is None else packed.unpack(data, 0, plain, None)
+
+
+def _rewrapped(
+    keys: ObjectKeys, row: BucketRow, key: str, encoded: bytes, change: Callable[[WrappingKey, bytes, bytes], bytes]
+) -> bytes:
+    sealing = decode_key_envelope(encoded)
+    if not sealing.box or sealing.scheme is Scheme.CUSTOMER:
+        return encoded
+    wrapping = keys.named(sealing.name) if sealing.name else keys.bucket(row)
+    return encode_key_envelope(replace(sealing, box=change(wrapping, sealing.box, owner_of(row.name, key))))
+
+
+def _cut(block: Piece, placed: PlacedBlock) -> Piece:
+    """Makes a block of the extent alone: the bytes around it are those of other objects, which may have to stay."""
+    stored, start, end = _verified(block, PACKED_BLOCK_BYTES_MAX), placed.start, placed.start + placed.length
+    if block.packing:
+        packed = PackedBlock(
+            packing=block.packing, length=block.length, plain_length=block.plain, position=0, cipher=None
+        )
+        own = _FOR_THE_WIRE.pack(packed.unpack(stored, 0, block.plain, None)[start:end], 0)
+        data, packing = bytes(own.data), own.packing
+    else:
+        data, packing = bytes(stored[start:end]), 0
+    plain = placed.length if packing else 0
+    return Piece(data=data, wire_packing=0, length=len(data), crc32c=crc32c(data), plain=plain, packing=packing)
+
+
+def _compressed(piece: Piece) -> Piece:
+    packed = _FOR_THE_WIRE.pack(piece.data, 0)
+    return replace(piece, data=bytes(packed.data), wire_packing=packed.packing) if packed.packing else piece
+
+
+def _verified(piece: Piece, bytes_max: int) -> Buffer:
+    if not 0 <= piece.length <= bytes_max:
+        raise InvalidArgument("geo.malformed", f"a piece has more than {bytes_max} bytes")
+    data: Buffer = piece.data
+    if piece.wire_packing:
+        packed = PackedBlock(
+            packing=piece.wire_packing, length=len(data), plain_length=piece.length, position=0, cipher=None
+        )
+        data = packed.unpack(data, 0, piece.length, None)
+    if (len(data), crc32c(data)) != (piece.length, piece.crc32c):
+        raise Corrupt("geo.piece_damaged", "bytes from another region do not have their checksum")
+    return data
+
+
+async def _beside(context: Context, work: Callable[[Piece], A], piece: Piece) -> A:
+    if piece.length <= HASH_INLINE_BYTES_MAX:
+        return work(piece)
+    return await asyncio.get_running_loop().run_in_executor(context.hashing, work, piece)

@@ -1,0 +1,261 @@
+"""Finds a version that this region lacks in the others, and reads it from there.
+
+Invariants:
+* the registers of all regions that answer are merged first, so a tombstone in any of them hides the version;
+* every block comes from the same write, and has the checksum that its first region computed;
+* blocks are opened here, so a customer's key does not leave the region that it was sent to.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+
+from dwd.base.crdt.register import Register, merge
+from dwd.base.errors import Conflict, Corrupt, DwError, InvariantViolation, Unavailable
+from dwd.base.ids import RegionId, stamp_ms
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.regions import Federation, Region
+from dwd.base.replication import Replication
+from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Versioning
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.filters import rank_of
+from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
+from dwd.meta.core.shard.replication.rows import Content, SharedEntry, Slot
+from dwd.objects.at_rest import Unsealer
+from dwd.objects.context import Context
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.read_through import open_seeding
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication import payload_codec
+from dwd.regions.replication.object_replicator import ASK_SECONDS, BYTES_PER_SECOND_MIN
+from dwd.regions.replication.quorum import (
+    VERSIONS_AT_ONCE,
+    AskKeyState,
+    AskToCarry,
+    key_state,
+    require_exchange,
+    until_taken,
+)
+from dwd.regions.replication.read_through_server import LendBlock, LendVersion
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.files import Buffer
+from dwd.runtime.observability.metrics import Audience, counter
+
+FIND_SECONDS = 3.0
+SHUNNED_SECONDS = 10.0
+"""A region that has timed out is skipped for this long."""
+PAGES_MAX = 64
+"""Pages of the entries of one key that are read from one region."""
+ROOM_BYTES = 16 * BLOCK_BYTES
+"""The memory budget for read-through bytes that wait for their clients."""
+
+_BORROWED = counter(
+    "dwd.geo.borrowed",
+    "Reads that another region has served, by region",
+    "{request}",
+    labels=("region",),
+    needed_by=Audience.PLANNERS,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoteVersion:
+    """Implements `RemoteSource`. Each block has its own deadline; `deadline` is for the rest."""
+
+    context: Context
+    links: Links
+    room: ByteBudget
+    lender: Region
+    row: BucketRow
+    version: LendVersion
+    deadline: float
+
+    @property
+    def name(self) -> int:
+        return self.version.slot.name
+
+    async def describe(self) -> tuple[Content, bytes | None]:
+        keys, key = self.context.keys, self.version.slot.key
+        lent = await self.links.ask(self.lender, self.version, deadline=self.deadline)
+        if lent.content is None:
+            raise Corrupt("geo.malformed", f"region {self.lender.name} has lent a version without content")
+        _BORROWED.add(region=self.lender.name)
+        inline = None if lent.inline is None else payload_codec.own_inline(keys, self.row, key, lent.inline)
+        return payload_codec.own_content(keys, self.row, key, lent.content), inline
+
+    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
+        position = wanted.start
+        while position < wanted.end:
+            async with self.room.holding(BLOCK_BYTES, deadline=self.context.clock.monotonic() + ASK_SECONDS):
+                data = (await self._from(position, unsealer))[: wanted.end - position]
+                position += len(data)
+                yield data
+                del data  # or it would stay in memory while the next block waits for budget
+
+    async def bring(self) -> None:
+        ask = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
+        await until_taken(partial(self.links.ask, self.lender, ask, deadline=self.deadline))
+
+    async def _from(self, position: int, unsealer: Unsealer) -> memoryview:
+        """Returns the bytes from there to the end of their block."""
+        deadline = self.context.clock.monotonic() + ASK_SECONDS + BLOCK_BYTES / BYTES_PER_SECOND_MIN
+        lent = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)
+        opening = partial(payload_codec.opened, lent.piece, unsealer, within=lent.within, salt=lent.salt)
+        data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, opening)
+        if not 0 <= position - lent.offset < len(data):
+            raise Corrupt("geo.malformed", f"region {self.lender.name} has lent another block than was asked for")
+        return memoryview(data)[position - lent.offset :]
+
+
+class ReadThroughClient:
+    """Implements `ReadThrough`."""
+
+    def __init__(self, context: Context, links: Links) -> None:
+        self._context, self._links = context, links
+        self._meta, self._clock = context.meta, context.clock
+        self._room = ByteBudget(context.clock, ROOM_BYTES, name="bytes from other regions")
+        self._shunned: dict[RegionId, float] = {}
+
+    async def find(
+        self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
+    ) -> RemoteVersion | None:
+        view, own, settings = self._meta.view, federation.own, self._meta.view.replication(row.name)
+        seeding, identity = open_seeding(view, own, settings, row.name), view.shared_bucket(row.name)
+        lenders, named = settings.lenders(federation, seeding=bool(seeding)), version not in {CURRENT, LATEST}
+        best: tuple[Region, SharedEntry] | None = None
+        states: dict[Region, KeyStateAnswer] = {}
+        query = GetKeyState(bucket=row.name, identity=identity, key=key, version=version, floor=0)
+        for floor in (0, NULL_VERSION):  # the second is for a key whose newest version is deleted in some region
+            states = await self._states(own, lenders, replace(query, floor=floor), deadline)
+            horizon = 0 if seeding or settings.is_filtered(own) else states[own].horizon
+            best = _best(own, states, version if named else 0, horizon)
+            rank = NULL_VERSION if best is None else rank_of(best[1].slot, best[1].register.dated)
+            if named or rank >= max(state.floor for state in states.values()):
+                break
+        unsure = best is None
+        if best is not None and seeding and not any(settings.holds_all(one) for one in states if one != own):
+            # No holder has answered. A marker may hide what is older than the seeding, or it is a stale copy.
+            doubtful = row.versioning is not Versioning.OFF or bool(settings.added)
+            unsure = doubtful and stamp_ms(best[1].register.dated) < int(seeding)
+        if unsure and surely and (silent := [one.name for one in lenders if one not in states]):
+            raise Unavailable(
+                "geo.not_here_yet",
+                f"region {own.name} lacks objects, and cannot ask {', '.join(silent)} whether this one exists",
+                hint="try again, or send the request to that region",
+            )
+        await self._take_deletions(own, states, query, deadline)
+        if best is None or best[0] == own:
+            return None
+        lender, entry = best
+        _require_undisputed(own, states, settings, entry.slot)
+        ask = LendVersion(
+            bucket=row.name, identity=identity, slot=Slot(key=key, name=entry.slot.name), dot=entry.register.dot
+        )
+        return RemoteVersion(
+            context=self._context,
+            links=self._links,
+            room=self._room,
+            lender=lender,
+            row=row,
+            version=ask,
+            deadline=deadline,
+        )
+
+    async def _take_deletions(
+        self, own: Region, states: dict[Region, KeyStateAnswer], query: GetKeyState, deadline: float
+    ) -> None:
+        """Fetches the tombstones of versions that are still here, since this region may answer from its own rows."""
+        living = {entry.slot: entry.register for entry in states[own].entries if not entry.register.deleted}
+        deleted = {
+            entry.slot: region
+            for region, state in states.items()
+            for entry in state.entries
+            if entry.register.deleted and entry.slot in living and living[entry.slot].rank < entry.register.rank
+        }
+
+        async def take(slot: Slot) -> None:
+            ask = AskToCarry(bucket=query.bucket, identity=query.identity, slot=slot)
+            with suppress(Conflict):  # a lock keeps the version here
+                await until_taken(partial(self._links.ask, deleted[slot], ask, deadline=deadline))
+
+        await for_each_concurrent(deleted, take, at_once=min(len(deleted), VERSIONS_AT_ONCE))
+
+    async def _states(
+        self, own: Region, lenders: tuple[Region, ...], query: GetKeyState, deadline: float
+    ) -> dict[Region, KeyStateAnswer]:
+        """Returns what the regions that answer have of a key: this one first, then the quickest."""
+        found: dict[Region, KeyStateAnswer] = {}
+        began = self._clock.monotonic()
+
+        async def ask(region: Region) -> None:
+            try:
+                require_exchange(own, region)
+                found[region] = await self._state(region, query, min(deadline, began + FIND_SECONDS))
+            except InvariantViolation:
+                raise
+            except DwError:
+                if self._clock.monotonic() > began + FIND_SECONDS / 2:
+                    self._shunned[region.number] = self._clock.monotonic() + SHUNNED_SECONDS
+
+        await for_each_concurrent(
+            [one for one in lenders if self._shunned.get(one.number, began) <= began], ask, at_once=len(lenders)
+        )
+        return {own: await self._state(None, query, deadline), **found}
+
+    async def _state(self, region: Region | None, query: GetKeyState, deadline: float) -> KeyStateAnswer:
+        """Returns all pages as one. None stands for this region."""
+        pages: list[KeyStateAnswer] = []
+        while len(pages) < PAGES_MAX:
+            if region is None:
+                pages.append(await key_state(self._meta, query, deadline=deadline))
+            else:
+                pages.append(await self._links.ask(region, AskKeyState(query=query), deadline=deadline))
+            if not pages[-1].next_floor:
+                return replace(pages[0], entries=tuple(entry for page in pages for entry in page.entries))
+            query = replace(query, floor=pages[-1].next_floor)
+        raise Unavailable(
+            "geo.not_here_yet",
+            "the key has too many versions to be read through",
+            hint="send the request to a region that has it",
+        )
+
+
+def _best(
+    own: Region, states: dict[Region, KeyStateAnswer], name: int, horizon: int
+) -> tuple[Region, SharedEntry] | None:
+    """Returns the version of that name, or with 0 the latest. What is older than `horizon` may be deleted here."""
+    merged: dict[int, tuple[Region, SharedEntry]] = {}
+    for region, state in states.items():
+        for entry in state.entries:
+            known = merged.get(entry.slot.name)
+            if known is None and region != own and not entry.register.deleted and entry.changed < horizon:
+                continue
+            if known is None or _is_ahead(entry.register, known[1].register):
+                merged[entry.slot.name] = region, entry
+    living = [one for slot, one in merged.items() if name in {0, slot} and not one[1].register.deleted]
+    return max(living, key=lambda one: rank_of(one[1].slot, one[1].register.dated), default=None)
+
+
+def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
+    """Raises Conflict where a holder lacks the version, and has collected younger tombstones.
+
+    The version is not denied, since that holder may only have refused it.
+    """
+    held = {region: one.changed for region, state in states.items() for one in state.entries if one.slot == slot}
+    for region, state in states.items():
+        if region not in {own, *held} and max(held.values()) < state.horizon and settings.knows_all(region):
+            raise Conflict(
+                "geo.maybe_deleted",
+                f"region {region.name} may have deleted the object, which is left in {min(one.name for one in held)}",
+                hint="run `dwctl geo sync` and `dwctl geo dead-letters list` where it is left",
+            )
+
+
+def _is_ahead(one: Register, other: Register) -> bool:
+    """Returns whether it is a later write, or the same with more edits: tags and grants decide who may read."""
+    return one.rank > other.rank or (one != other and merge(other, one) == one)

@@ -1,0 +1,111 @@
+"""Serves versions to regions that read through, and moves those versions to the front of their queues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import ClassVar
+
+from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.ids import Stamp
+from dwd.base.regions import Region
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.replication.queries import GetDelivery, GetParcel
+from dwd.meta.core.shard.replication.rows import Debt, Parcel, Slot
+from dwd.meta.view import ControlView
+from dwd.objects.context import Context
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication import payload_codec
+from dwd.regions.replication.messages import Offered, Piece
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
+from dwd.regions.replication.quorum import require_exchange
+from dwd.regions.replication.shard_config import require_holders
+from dwd.regions.replication.tree import owe
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LendVersion(Ask[Offered]):
+    """Asks a region for the content of the write `dot`."""
+
+    bucket: str
+    identity: int
+    slot: Slot
+    dot: Stamp
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LentBlock:
+    """A block, and where it lies, as in `PlacedBlock`."""
+
+    piece: Piece
+    offset: int
+    within: int
+    salt: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LendBlock(Ask[LentBlock]):
+    """Asks a region for the block that holds byte `offset` of a version."""
+
+    bulk: ClassVar[bool] = True
+    version: LendVersion
+    offset: int
+
+
+class ReadThroughServer:
+    """Answers `LendVersion` and `LendBlock`, within the memory and bandwidth limits of replication."""
+
+    def __init__(self, context: Context, replicator: Callable[[Region, BucketRow], ObjectReplicator]) -> None:
+        self._context, self._meta = context, context.meta
+        self._replicator = replicator
+
+    def serve(self, links: Links) -> None:
+        """Begins to answer other regions."""
+        links.serve(LendVersion, self._version)
+        links.serve(LendBlock, self._block)
+
+    async def _version(self, asking: Region, ask: LendVersion) -> Offered:
+        meta, row = self._meta, bucket_asked_for(self._meta.view, asking, ask.bucket, ask.identity)
+        parcel, query = await self._parcel(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
+        books = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        if asking.number not in {*books.reached, *books.refused, *books.left_out}:
+            debt = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
+            await owe(meta, ask.bucket, asking.number, [debt], deadline=self._soon())
+        return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
+
+    async def _block(self, asking: Region, ask: LendBlock) -> LentBlock:
+        row = bucket_asked_for(self._meta.view, asking, ask.version.bucket, ask.version.identity)
+        replicator, blocks = self._replicator(asking, row), (await self._parcel(ask.version, max(ask.offset, 0))).blocks
+        if not blocks:
+            raise InvalidArgument("geo.malformed", f"the version has no block at byte {ask.offset}")
+        placed = blocks[0]
+        async with replicator.room.holding(placed.content.length, deadline=self._soon(), line=LendBlock):
+            piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
+            await replicator.throttle.admit(asking.number, len(piece.data))
+        return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt)
+
+    async def _parcel(self, ask: LendVersion, offset: int) -> Parcel:
+        meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)
+        found = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        if found.parcel is None or found.parcel.entry.register.dot != ask.dot:
+            raise Unavailable(
+                "objects.changed_meanwhile", "the object was replaced while it was read", hint="read it again"
+            )
+        return found.parcel
+
+    def _soon(self) -> float:
+        return self._context.clock.monotonic() + LOCAL_SECONDS
+
+
+def bucket_asked_for(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
+    """Returns the bucket if both regions hold it, or this one seeds the other. A witness gets no object by asking."""
+    row, federation = view.bucket(name), view.federation()
+    if row is None or federation is None or not identity or view.shared_bucket(name) != identity:
+        raise not_shared(name)
+    require_exchange(federation.own, asking)
+    require_holders(view, name, asking)
+    settings = view.replication(name)
+    if not (federation.own.name in settings.sources and settings.seeding(asking, identity)):
+        require_holders(view, name, federation.own)
+    return row

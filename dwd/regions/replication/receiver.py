@@ -1,0 +1,252 @@
+"""Takes what other regions offer. Any node does; it remembers nothing between two requests.
+
+Invariants: bytes are on devices before a row names them; TAKEN is answered only for what a shard has committed.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import replace
+
+from dwd.base.crdt.register import Register, merge, needs_content
+from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
+from dwd.base.ids import GroupId
+from dwd.base.regions import Region
+from dwd.base.versions import is_displaced
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, StageRemote
+from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
+from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
+from dwd.objects.context import Context
+from dwd.objects.core.headers import decode_more
+from dwd.objects.upload import Target, may_have_happened
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication import partial, payload_codec, replacements
+from dwd.regions.replication.horizon_check import HorizonCheck
+from dwd.regions.replication.messages import (
+    OFFERED_MAX,
+    TAKEN,
+    WANTED,
+    Acknowledgement,
+    Offer,
+    OfferAnswer,
+    Offered,
+    OfferPiece,
+    failed,
+)
+from dwd.regions.replication.shard_config import drop_job
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.observability.metrics import Audience, counter
+
+SERVE_SECONDS = 20.0
+MERGES_AT_ONCE = 50
+"""Of one offer. So many share a commit, and preparing them holds the event loop for a few milliseconds."""
+_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
+"""Conflicts that are over once this node has heard the news."""
+
+_MERGED = counter(
+    "dwd.geo.merged",
+    "Changes of other regions that were merged, by region",
+    "{change}",
+    labels=("region",),
+    needed_by=Audience.PLANNERS,
+)
+_CONFLICTS = counter(
+    "dwd.geo.conflicts", "Writes that lost against one that had not seen them", "{conflict}", needed_by=Audience.OWNERS
+)
+
+
+class Receiver:
+    """Answers `Offer` and `OfferPiece`."""
+
+    def __init__(self, context: Context, doubts: HorizonCheck) -> None:
+        self._doubts = doubts
+        self._context = context
+        self._meta = context.meta
+
+    def serve(self, links: Links) -> None:
+        """Begins to answer other regions."""
+        links.serve(Offer, self.offer)
+        links.serve(OfferPiece, self.piece)
+
+    async def offer(self, sender: Region, offer: Offer) -> OfferAnswer:
+        """Raises Unavailable where the bucket is not here, or its shards do not answer; InvalidArgument."""
+        if len(offer.versions) > OFFERED_MAX:
+            raise InvalidArgument("geo.malformed", f"an offer has at most {OFFERED_MAX} versions")
+        row = self._bucket(sender, offer.bucket, offer.identity)
+        deadline = self._context.clock.monotonic() + SERVE_SECONDS
+        if row is None:
+            await self._require_absent(offer, deadline)
+            return _without_bucket(offer)
+        held = await find_entries(self._meta, row.name, (one.slot for one in offer.versions), deadline=deadline)
+        doubted = await self._doubts.objections(sender, offer, (one for one in offer.versions if one.slot not in held))
+        answers = [WANTED] * len(offer.versions)
+
+        async def take(place: int) -> None:
+            one = offer.versions[place]
+            here = held[one.slot].register if one.slot in held else None
+            try:
+                await self._repeat_closing(sender, row, one, held.get(one.slot), deadline)
+                answers[place] = doubted.get(one.slot) or await self._take(sender, row, one, here, deadline)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                answers[place] = failed(error)
+
+        await for_each_concurrent(range(len(answers)), take, at_once=min(len(answers), MERGES_AT_ONCE))
+        return OfferAnswer(acknowledgements=tuple(answers))
+
+    async def piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
+        """Raises Unavailable where the bucket is not here."""
+        row = self._bucket(sender, offer.bucket, offer.identity)
+        if row is None:
+            raise unknown_bucket(offer.bucket)
+        deadline = self._context.clock.monotonic() + SERVE_SECONDS
+        target = Target(row, offer.slot.key, offer.storage_class)
+        try:
+            command = StageRemote(
+                bucket=row.name,
+                key=offer.slot.key,
+                bucket_epoch=row.epoch,
+                slot=offer.slot.name,
+                dot=offer.dot,
+                part=offer.part,
+                within=offer.within,
+                block=await payload_codec.store_piece(self._context, target, offer.piece, deadline=deadline),
+                salt=offer.salt,
+                storage_class=offer.storage_class,
+            )
+            await self._propose(command, deadline)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            return failed(error)
+        return TAKEN
+
+    async def _require_absent(self, offer: Offer, deadline: float) -> None:
+        """Raises Unavailable unless the bucket was deleted here, or its name is taken.
+
+        One that is only late needs its tombstones: another node may have merged what they delete, or will.
+        """
+        view = self._meta.view
+        heard = view.has_heard_of_bucket(offer.bucket, offer.identity)
+        row = (await self._meta.read(GetBucket(name=offer.bucket), deadline=deadline)).bucket
+        if not heard or row != view.bucket(offer.bucket) or view.shared_bucket(offer.bucket) == offer.identity:
+            raise unknown_bucket(offer.bucket)
+
+    def _bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
+        if sender.witness:
+            raise PermissionDenied("federation.witness", "a witness has no say over objects")
+        view = self._meta.view
+        if (job := drop_job(view, name)) is not None and job.step:  # what it acknowledges might be dropped
+            raise Unavailable("geo.dropping", f"the region is dropping its earlier copies of bucket {name}")
+        return view.bucket(name) if identity and view.shared_bucket(name) == identity else None
+
+    async def _take(
+        self, sender: Region, row: BucketRow, one: Offered, here: Register | None, deadline: float
+    ) -> Acknowledgement:
+        await partial.owe_what_followed(self._meta, row.name, sender, one, deadline=deadline)
+        if merge(here, one.register) == here or (
+            one.left_out and not await partial.follows_what_is_held(self._meta, row.name, one, here, deadline=deadline)
+        ):
+            return TAKEN
+        if await replacements.is_missing(self._meta, row.name, one, sender.number, deadline=deadline):
+            return WANTED
+        key, content, inline, block, storage_class = one.slot.key, None, None, None, ""
+        if needs_content(here, one.register):
+            if one.content is None:
+                return WANTED
+            content = payload_codec.own_content(self._context.keys, row, key, one.content)
+            storage_class = decode_more(content.headers).storage_class
+            if one.inline is not None:
+                inline = payload_codec.own_inline(self._context.keys, row, key, one.inline)
+            elif one.block is not None:
+                target = Target(row, key, storage_class)
+                block = await payload_codec.store_piece(self._context, target, one.block, deadline=deadline)
+            elif content.size:
+                query = GetArrived(bucket=row.name, slot=one.slot, dot=one.register.dot, list_sizes=content.list_sizes)
+                arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
+                if arrived.offset < content.size:
+                    return replace(WANTED, offset=arrived.offset)
+        command = MergeRemote(
+            bucket=row.name,
+            key=key,
+            bucket_epoch=row.epoch,
+            created=row.created,
+            versioning=row.versioning,
+            slot=one.slot.name,
+            register=one.register,
+            source=partial.source_of(self._meta, row.name, sender, one).number,
+            vouched=one.vouched,
+            content=content,
+            inline=inline,
+            block=block,
+            storage_class=storage_class,
+            room=await self._context.quotas.room_for(row, key, replica=True, deadline=deadline),
+        )
+        receipt = await self._propose(command, deadline)
+        _MERGED.add(region=sender.name)
+        if receipt.more:
+            _CONFLICTS.add()
+        return TAKEN
+
+    async def _repeat_closing(
+        self, sender: Region, row: BucketRow, one: Offered, held: SharedEntry | None, deadline: float
+    ) -> None:
+        """Owes the sender the tombstone of a conflict record that it has open. It may have collected that tombstone
+        while the winner was still on its way, and then made the record anew.
+        """
+        if held is not None and held.register.deleted and is_displaced(one.slot.name) and not one.register.deleted:
+            command = SettleDebts(
+                bucket=row.name, region=sender.number, owed=(Debt(slot=one.slot, changed=held.changed),)
+            )
+            await self._meta.shard(self._meta.view.group_of(row.name, one.slot.key), command, deadline=deadline)
+
+    async def _propose(self, command: MergeRemote | StageRemote, deadline: float) -> Receipt:
+        """Gives the command's block up where it is sure that nothing names it."""
+        try:
+            receipt = await self._meta.keyed(command, deadline=deadline)
+        except DwError as error:
+            if command.block is not None and not may_have_happened(error):
+                self._context.blocks.discard([command.block])
+            if isinstance(error, Conflict) and error.code in _PASSING:
+                raise Unavailable(error.code, error.message) from error
+            raise
+        if command.block is not None and receipt.existed:
+            self._context.blocks.discard([command.block])
+        return receipt
+
+
+async def find_entries(
+    meta: MetaClient, bucket: str, slots: Iterable[Slot], *, deadline: float
+) -> dict[Slot, SharedEntry]:
+    """Returns the entries that this region has in these slots, whichever shards hold them."""
+    by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
+    for slot in slots:
+        by_group[meta.view.group_of(bucket, slot.key)].append(slot)
+    found: dict[Slot, SharedEntry] = {}
+    for group, asked in by_group.items():
+        answer = await meta.read_group(group, FindEntries(bucket=bucket, slots=tuple(asked)), deadline=deadline)
+        found.update((entry.slot, entry) for entry in answer.entries)
+    return found
+
+
+def _without_bucket(offer: Offer) -> OfferAnswer:
+    """Deletions are done with: the sender may be waiting for that to delete the bucket too. Objects wait for it."""
+    if any(not one.register.deleted and not is_displaced(one.slot.name) for one in offer.versions):
+        raise unknown_bucket(offer.bucket)
+    later = failed(unknown_bucket(offer.bucket))
+    return OfferAnswer(acknowledgements=tuple(TAKEN if one.register.deleted else later for one in offer.versions))
+
+
+def unknown_bucket(bucket: str) -> Unavailable:
+    """Returns the error for a bucket that this region does not know by the identity that was named."""
+    return Unavailable(
+        "geo.bucket_unknown",
+        f"the region does not have bucket {bucket} yet, or has another one of that name",
+        hint="`dwctl region accounts` says why",
+    )

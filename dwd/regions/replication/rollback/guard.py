@@ -1,0 +1,38 @@
+"""Links over which nothing passes while this region's disks may be old."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Protocol
+
+from dwd.base.clock import Clock
+from dwd.base.regions import Region
+from dwd.regions.membership.ports import A, Ask, Links, R
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+
+
+class Requirement(Protocol):
+    """Raises DwError where nothing may be exchanged with the peer."""
+
+    async def __call__(self, peer: Region, *, deadline: float) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class GuardedLinks:
+    """Implements `Links`. `require` comes before each question and before each answer."""
+
+    links: Links
+    require: Requirement
+    clock: Clock
+
+    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+        await self.require(region, deadline=deadline)
+        return await self.links.ask(region, request, deadline=deadline)
+
+    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+        async def answer(asker: Region, request: R) -> object:
+            await self.require(asker, deadline=self.clock.monotonic() + LOCAL_SECONDS)
+            return await handler(asker, request)
+
+        self.links.serve(kind, answer)

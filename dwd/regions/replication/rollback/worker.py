@@ -1,0 +1,197 @@
+"""Tells peers this region's watermarks, and catches the region up once a peer has proven that its disks are old.
+
+Catching up has two steps. The purge deletes what the peer has deleted, while no object travels. Then objects travel
+again, until a comparison finds that nothing is missing. Clients are refused during both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import structlog
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
+from dwd.base.regions import Region, RegionState
+from dwd.base.units import first_few
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import Severity
+from dwd.meta.core.control.replication.commands import SumAccounts
+from dwd.meta.core.control.state import Part
+from dwd.regions.accounts.receiver import AccountReceiver
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.rollback.purge import Purge
+from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
+from dwd.regions.replication.shard_config import readable_replication, shares_of
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.worker import Progress
+
+LOOK_SECONDS = 2.0
+HURRY_SECONDS = 0.5
+TELL_SECONDS = 10.0
+"""Between two watermarks while objects change. A change of users, keys or buckets is told at once."""
+
+_log = structlog.get_logger("dwd.geo")
+
+
+@dataclass(slots=True, kw_only=True)
+class _Peer:
+    """What this leader has done about one peer. `accounts` and `positions` are as at the last look."""
+
+    accounts: int = -1
+    positions: tuple[int, ...] = ()
+    looked_at: float = float("-inf")
+    is_due: bool = True
+    purged: set[tuple[str, int]] = field(default_factory=set)
+    proof: SyncCheck | None = None
+
+
+class RollbackWatch:
+    """Implements `Worker`. The leader of control tells and catches up. A region at rest tells nothing.
+
+    `learn_pacts` returns once every shard knows which buckets a peer takes to be strong.
+    """
+
+    name = "geo.rollback"
+
+    def __init__(
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        watermarks: Watermarks,
+        accounts: AccountReceiver,
+        anti_entropy: AntiEntropy,
+        learn_pacts: Callable[[Region], Awaitable[None]],
+        clock: Clock,
+    ) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        self._watermarks, self._accounts, self._anti_entropy = watermarks, accounts, anti_entropy
+        self._learn_pacts = learn_pacts
+        self._peers: dict[RegionId, _Peer] = {}
+        self.idle_seconds = LOOK_SECONDS
+
+    async def work(self) -> Progress:
+        """Raises what holds catching up back. A peer that misses a watermark is no failure."""
+        await self._watermarks.note_stop()
+        federation = self._meta.view.federation()
+        storing = federation is not None and not federation.own.witness
+        if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):
+            self._peers.clear()
+            return Progress.IDLE
+        for removed, unfinished in self._watermarks.removed_while_behind().items():
+            await self._give_up(removed, unfinished, "removed")
+        behind, failures = self._watermarks.behind(), list[DwError]()
+
+        async def tend(peer: Region) -> None:
+            state = self._peers.setdefault(peer.number, _Peer())
+            try:
+                if peer in behind:
+                    await self._catch_up(federation.own, peer, behind[peer], state)
+                else:
+                    await self._tell(peer, state)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                if peer in behind:
+                    failures.append(error)
+
+        peers = () if federation.own.state is RegionState.REMOVED else federation.peers()
+        await for_each_concurrent(peers, tend, at_once=len(peers))
+        self.idle_seconds = HURRY_SECONDS if self._watermarks.behind() else LOOK_SECONDS
+        if failures:
+            raise failures[0]
+        return Progress.IDLE
+
+    async def _tell(self, peer: Region, state: _Peer) -> None:
+        """While the peer does not answer, the uptime is stored all the same."""
+        accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False
+        if self._clock.monotonic() >= state.looked_at + TELL_SECONDS:
+            positions = tuple([await self._position(group) for group in self._meta.shards()])
+            written, state.positions, state.looked_at = positions != state.positions, positions, self._clock.monotonic()
+        state.accounts, state.is_due = accounts, state.is_due or written or accounts != state.accounts
+        if state.is_due:
+            try:
+                await self._watermarks.advance(peer)
+            except DwError:
+                if written:
+                    await self._watermarks.note_uptime(peer)
+                raise
+            state.is_due = False
+
+    async def _position(self, group: GroupId) -> int:
+        """Returns a number that changes when objects of the shard do."""
+        if position := self._meta.position(group):
+            return position
+        shares = await shares_of(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        return sum(share.head for share in shares.values())
+
+    async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _Peer) -> None:
+        try:
+            proven = await self._watermarks.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)
+        except DwError as error:
+            if peer.state is not RegionState.FENCED or error.code != "federation.unreachable":
+                raise
+            await self._give_up(peer, behind, "failed over")
+            return
+        if proven is not None or not behind.purged:
+            if proven is not None and not proven.behind:  # of two regions on old disks, neither knows better
+                await self._purge(own, peer, proven.heard, state)
+            await self._watermarks.note_purged(peer, Watermark() if proven is None else proven.heard)
+        elif await self._is_level(own, peer, state):
+            await self._end(peer, f"This region has caught up with region {peer.name}")
+
+    async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _Peer) -> None:
+        await self._learn_pacts(peer)
+        await self._accounts.fetch(peer)
+        view, clashing = self._meta.view, await self._accounts.clashing()
+        for row in view.buckets():
+            identity = view.shared_bucket(row.name)
+            if (row.name, identity) in state.purged or readable_replication(view, row.name) is None:
+                continue
+            purge = Purge(
+                meta=self._meta,
+                links=self._links,
+                clock=self._clock,
+                own=own,
+                peer=peer,
+                heard=heard,
+                row=row,
+                identity=identity,
+            )
+            try:
+                await purge.run()
+            except DwError as error:
+                if error.code != "geo.bucket_unknown" or row.name not in clashing:
+                    raise
+            state.purged.add((row.name, identity))
+
+    async def _is_level(self, own: Region, peer: Region, state: _Peer) -> bool:
+        with suppress(DwError):  # what it has left is counted below
+            await self._accounts.work()
+        sums = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        if {one.name for one in sums.unsettled} - await self._accounts.clashing():
+            return False
+        state.proof = state.proof or SyncCheck(since_unix_ms=self._clock.unix_ms())
+        return await self._anti_entropy.prove(own, peer, state.proof)
+
+    async def _give_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
+        others = [one.name for one in self._watermarks.behind() if one.number != peer.number]
+        when = f" only once catching up with {first_few(others)} has ended" if others else ""
+        revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
+        text = (
+            f"Region {peer.name} was {what_happened}, so this region serves what it has{when}. {revived}"
+            "It may lack later writes, and also the objects and conflict records that those replaced. "
+            "Keep the copy of the old disks"
+        )
+        await self._end(peer, text, Severity.WARNING)
+
+    async def _end(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
+        await self._watermarks.end(peer, text, severity)
+        self._peers[peer.number] = _Peer()
+        _log.warning("catching up has ended", region=peer.name, why=text)

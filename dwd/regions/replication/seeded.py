@@ -1,0 +1,120 @@
+"""Finds out when a region that was added has all older objects of a bucket. It reads through until then.
+
+This goes bucket by bucket. The job in `dwd.regions.failover.seed_job` waits for all of them before a new region takes
+clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.regions import Region
+from dwd.base.replication import SEEDED
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.objects.read_through import open_seeding
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication import shard_config
+from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.read_through_server import bucket_asked_for
+from dwd.runtime.worker import Progress
+
+LOOK_SECONDS = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SeededAnswer:
+    """`sent`: the asker has all changes up to `mark` but dead letters. `whole`: who answers is a seeded holder."""
+
+    mark: int
+    sent: bool
+    whole: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskSeeded(Ask[SeededAnswer]):
+    """Asks whether a region has sent a bucket up to the `mark` of its first answer; 0 stands for all that it has."""
+
+    bucket: str
+    identity: int
+    seeding: str
+    mark: int
+
+
+class SeedWatch:
+    """Implements `Worker`, on the leader of control. Any node answers `AskSeeded`."""
+
+    name = "geo.seeded"
+    idle_seconds = LOOK_SECONDS
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        self._marks: dict[AskSeeded, dict[RegionId, int]] = {}
+        self._control, self._quiet_at = 0, -1
+        links.serve(AskSeeded, self._answer)
+
+    def control_changed(self) -> None:
+        """Has the buckets looked at anew."""
+        self._control += 1
+
+    async def work(self) -> Progress:
+        view, federation, control = self._meta.view, self._meta.view.federation(), self._control
+        if federation is None or control == self._quiet_at or not self._meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        marks: dict[AskSeeded, dict[RegionId, int]] = {}
+        away: set[RegionId] = set()
+        for row in (row for page in view.bucket_pages() for row in page):
+            settings = shard_config.readable_replication(view, row.name)
+            if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
+                ask = AskSeeded(bucket=row.name, identity=view.shared_bucket(row.name), seeding=seeding, mark=0)
+                marks[ask] = self._marks.get(ask, {})
+                if await self._has_ended(ask, settings.lenders(federation, seeding=True), marks[ask], away):
+                    await self._meta.set_bucket_document(
+                        row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._soon()
+                    )
+            await asyncio.sleep(0)
+        self._marks, self._quiet_at = marks, -1 if marks else control
+        return Progress.IDLE
+
+    async def _has_ended(
+        self, ask: AskSeeded, lenders: tuple[Region, ...], marks: dict[RegionId, int], away: set[RegionId]
+    ) -> bool:
+        """Waits for a region that does not answer only where no other has the whole bucket."""
+        answers: list[SeededAnswer] = []
+        for region in (one for one in lenders if one.number not in away):
+            try:
+                marked = replace(ask, mark=marks.get(region.number, 0))
+                answers.append(await self._links.ask(region, marked, deadline=self._soon()))
+                marks[region.number] = answers[-1].mark
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                if error.code == "federation.unreachable":
+                    away.add(region.number)
+        whole = [one for one in answers if one.whole]
+        return all(one.sent for one in whole or answers) and bool(whole or len(answers) == len(lenders))
+
+    async def _answer(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
+        meta, view, deadline = self._meta, self._meta.view, self._soon()
+        row, federation = bucket_asked_for(view, asking, ask.bucket, ask.identity), view.federation()
+        settings = view.replication(row.name)
+        if federation is None or settings.seeding(asking, ask.identity) != ask.seeding:
+            raise not_shared(row.name)
+        seeded, head = not open_seeding(view, federation.own, settings, row.name), row.created
+        for group in meta.holders(row.name):
+            share = (await shard_config.shares_of(meta, group, bucket=row.name, deadline=deadline)).get(row.name)
+            if share is None or share.adopting or share.identity != ask.identity:
+                raise not_shared(row.name)
+            head = max(head, share.head)
+        owed = await backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
+        mark = ask.mark or head
+        sent = not any(one.region == asking.number and one.oldest <= mark for one in owed)
+        return SeededAnswer(mark=mark if seeded else 0, sent=sent, whole=seeded and settings.holds_all(federation.own))
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS

@@ -1,0 +1,253 @@
+"""The worker that sends what changed in the shards led here to the other regions.
+
+All it knows stands in the shards, so its role moves with their leadership. Each lane of each bucket and region takes
+its turns in a task of its own: a region that is away, or a bucket that it refuses, holds up nothing else.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import structlog
+
+from dwd.base.errors import DwError, InvariantViolation, VersionRefused
+from dwd.base.ids import GroupId, LogIndex, RegionId
+from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.units import MIB
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.commands import ShareBucket
+from dwd.meta.core.shard.replication.rows import Feed, Share
+from dwd.objects.context import Context
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication import send_queues, shard_config
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS, SENT_UNCOUNTED, ObjectReplicator, awaited_count
+from dwd.regions.replication.send_queues import SendQueue
+from dwd.regions.replication.throttle import Throttle
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.tasks import Tasks
+from dwd.runtime.worker import Progress
+
+LOOK_SECONDS = 0.1
+"""How soon a change is noticed. What comes meanwhile shares a batch."""
+QUIET_SECONDS = 60.0
+"""How often shards that have not changed are looked at: their tombstones grow old."""
+ROOM_BYTES = 16 * MIB
+"""Bytes under way from this node to one region."""
+TURNS_MAX = 4
+"""Buckets that are sent to one region in one lane at a time."""
+BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
+QUIET_FAILURES = 5
+"""So many failures in a row are usual while a new bucket reaches the other regions."""
+COUNT_SECONDS = 30.0
+"""A region that learns of its fence sends nothing for so long, or until it has counted what it had not sent."""
+_HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
+
+_log = structlog.get_logger("dwd.geo")
+
+
+class Route(NamedTuple):
+    """What takes turns."""
+
+    group: GroupId
+    bucket: str
+    region: RegionId
+    lane: SendQueue
+
+
+@dataclass(slots=True, kw_only=True)
+class _Turns:
+    """How the turns of a route with work to do have gone."""
+
+    not_before: float = 0.0
+    failures: int = 0
+    error: DwError | None = None
+
+
+class Sender:
+    """Implements `Worker`. `wake` has its runner call `work` soon."""
+
+    name = "geo.send"
+    idle_seconds = LOOK_SECONDS
+
+    def __init__(
+        self, *, context: Context, links: Links, throttle: Throttle, tasks: Tasks, wake: Callable[[], None]
+    ) -> None:
+        self._context = context
+        self._meta, self._clock = context.meta, context.clock
+        self._links = links
+        self._throttle = throttle
+        self._tasks = tasks
+        self._wake = wake
+        self._wanted: dict[GroupId, dict[str, ShareBucket]] = {}
+        self._wanted_stale = True
+        self._shares: dict[GroupId, tuple[LogIndex, dict[str, Share]]] = {}
+        self._running: dict[Route, asyncio.Task[None]] = {}
+        self._turns: dict[Route, _Turns] = {}
+        self._budgets: dict[RegionId, ByteBudget] = {}
+        self._quiet: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
+        """Where the shards stood when there was nothing to do, and when to look all the same."""
+        self._fence = ("", 0.0)
+
+    def control_changed(self) -> None:
+        """Has buckets and regions looked at anew."""
+        self._wanted_stale = True
+        self._wake()
+
+    def replicator(self, region: Region, row: BucketRow) -> ObjectReplicator:
+        """Returns a courier that shares this node's room for the region."""
+        if region.number not in self._budgets:
+            self._budgets[region.number] = ByteBudget(self._clock, ROOM_BYTES, name=f"bytes for region {region.name}")
+        room, identity = self._budgets[region.number], self._meta.view.shared_bucket(row.name)
+        return ObjectReplicator(
+            context=self._context,
+            links=self._links,
+            room=room,
+            throttle=self._throttle,
+            region=region,
+            row=row,
+            identity=identity,
+        )
+
+    def troubles(self) -> dict[Route, DwError]:
+        """Returns the routes whose last turn failed."""
+        return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
+
+    async def work(self) -> Progress:
+        federation = self._meta.view.federation()
+        if federation is None:
+            return Progress.IDLE
+        led = {group: self._meta.position(group) for group in self._meta.shards() if self._meta.leads(group)}
+        if not self._wanted_stale and led == self._quiet[0] and self._clock.monotonic() < self._quiet[1]:
+            return Progress.IDLE
+        # Before the shards are read: a turn that ends later would begin again from the cursor that it has just moved.
+        self._running = {route: task for route, task in self._running.items() if not task.done()}
+        self._shares = {group: await self._read(group) for group in led}
+        await self._read_control()
+        changed = await self._bring_up_to_date()
+        waiting = dict(self._waiting())
+        self._turns = {route: self._turns.get(route, _Turns()) for route in waiting}
+        if federation.own.state not in _HALTED and not await self._awaits_count():
+            self._begin_turns(federation, waiting)
+        self._quiet = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
+        return Progress.BUSY if changed else Progress.IDLE
+
+    async def _awaits_count(self) -> bool:
+        if (fence := awaited_count(self._meta.view)) is None:
+            return False
+        if self._fence[0] != fence.name:
+            self._fence = (fence.name, self._clock.monotonic() + COUNT_SECONDS)
+        if self._clock.monotonic() >= self._fence[1]:
+            await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._soon())
+        return True
+
+    async def _read(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
+        position, known = self._meta.position(group), self._shares.get(group)
+        if known is not None and known[0] == position:
+            return known
+        return position, await shard_config.shares_of(self._meta, group, deadline=self._soon())
+
+    async def _read_control(self) -> None:
+        view, federation = self._meta.view, self._meta.view.federation()
+        if not self._wanted_stale or federation is None:
+            return
+        self._wanted_stale = False
+        wanted: dict[GroupId, dict[str, ShareBucket]] = {}
+        try:
+            for page in view.bucket_pages():
+                for row in page:
+                    try:
+                        for group in self._meta.holders(row.name):
+                            wanted.setdefault(group, {})[row.name] = shard_config.wanted_share(view, federation, row)
+                    except VersionRefused as error:
+                        _log.warning("a bucket stays shared as it was", bucket=row.name, error=str(error))
+                    await asyncio.sleep(0)
+        except DwError:
+            self._wanted_stale = True
+            raise
+        self._wanted = wanted
+
+    async def _bring_up_to_date(self) -> bool:
+        """Takes the next step for each bucket that needs one. Returns whether there was any."""
+        changed, now = False, self._clock.unix_ms()
+        for group, (_, shares) in self._shares.items():
+            wanted = self._wanted.get(group, {})
+            for bucket in sorted({*shares, *wanted}):
+                if shard_config.next_step(shares.get(bucket), wanted.get(bucket), now) is not None:
+                    with suppress(VersionRefused):  # `_read_control` has named the bucket; the others go on
+                        changed = await self._step(group, bucket, shares.get(bucket)) or changed
+        return changed
+
+    async def _step(self, group: GroupId, bucket: str, share: Share | None) -> bool:
+        """Control is asked itself: a copy that is behind would have a living bucket forgotten."""
+        row = (await self._meta.read(GetBucket(name=bucket), deadline=self._soon())).bucket
+        view, federation = self._meta.view, self._meta.view.federation()
+        if federation is None or view.bucket(bucket) != row:
+            self._wanted_stale = True
+            return False
+        wanted = None if row is None else shard_config.wanted_share(view, federation, row)
+        command = shard_config.next_step(share, wanted, self._clock.unix_ms())
+        if command is not None:
+            await self._meta.shard(group, command, deadline=self._soon())
+        return command is not None
+
+    def _waiting(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
+        """Yields the routes that have work, each with its feed and the Unix ms from which on that is due."""
+        for group, (_, shares) in self._shares.items():
+            for bucket, share in shares.items():
+                for feed in share.feeds:
+                    news = 0 if feed.cursor < share.head else None
+                    dues = {
+                        SendQueue.FEED: news,
+                        SendQueue.SMALL: feed.small_due_unix_ms,
+                        SendQueue.LARGE: feed.large_due_unix_ms,
+                    }
+                    for lane, due in dues.items():
+                        if due is not None:
+                            yield Route(group, bucket, feed.region, lane), (feed, due)
+
+    def _begin_turns(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
+        """Those go first whose last turn is longest ago."""
+        regions = {region.number: region for region in federation.peers() if region.state not in _HALTED}
+        busy = Counter((route.region, route.lane) for route in self._running)
+        now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        for route, turns in sorted(self._turns.items(), key=lambda item: item[1].not_before):
+            feed, due = waiting[route]
+            free = route not in self._running and busy[route.region, route.lane] < TURNS_MAX
+            if not free or route.region not in regions or due > now_unix_ms or turns.not_before > now:
+                continue
+            row, share = self._meta.view.bucket(route.bucket), self._shares[route.group][1][route.bucket]
+            if row is None or row.created != share.created:
+                continue
+            replicator = self.replicator(regions[route.region], row)
+            if replicator.identity == share.identity:
+                busy[route.region, route.lane] += 1
+                self._running[route] = self._tasks.spawn(self._turn(route, replicator, feed, turns), name=self.name)
+
+    async def _turn(self, route: Route, replicator: ObjectReplicator, feed: Feed, turns: _Turns) -> None:
+        began = self._clock.monotonic()
+        try:
+            if route.lane is SendQueue.FEED:
+                await send_queues.send_feed(replicator, route.group, feed.cursor)
+            else:
+                await send_queues.send_queued(replicator, route.group, large=route.lane is SendQueue.LARGE)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            pause = min(BACKOFF_SECONDS_MIN * 2 ** min(turns.failures, 10), BACKOFF_SECONDS_MAX)
+            turns.not_before, turns.failures, turns.error = self._clock.monotonic() + pause, turns.failures + 1, error
+            if turns.failures == QUIET_FAILURES:
+                _log.warning("changes wait", region=replicator.region.name, bucket=route.bucket, error=str(error))
+        else:
+            turns.not_before, turns.failures, turns.error = began + LOOK_SECONDS, 0, None
+            if turns.not_before <= self._clock.monotonic():
+                self._wake()
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS

@@ -1,0 +1,113 @@
+"""Computes which buckets a shard should replicate to which regions, and the next command towards that state."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dwd.base.errors import Unavailable, VersionRefused
+from dwd.base.ids import GroupId, stamp_ms, stamp_of
+from dwd.base.regions import Federation, Region
+from dwd.base.replication import Replication
+from dwd.base.units import DAY_MS
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.commands import (
+    AdoptVersions,
+    CollectTombstones,
+    ForgetBucket,
+    ShareBucket,
+    SharedCommand,
+)
+from dwd.meta.core.shard.replication.filters import fingerprint
+from dwd.meta.core.shard.replication.queries import ListShares
+from dwd.meta.core.shard.replication.rows import Share
+from dwd.meta.view import ControlView
+
+TOMBSTONE_MS_MIN = 7 * DAY_MS
+"""Tombstones that all regions have stay so long: for late messages, and regions that return with old disks."""
+COLLECT_EVERY_MS = 60_000
+DROP_COPIES = "bucket.leave"
+"""The kind of the job in `dwd.regions.replication.drop_copies`."""
+
+
+def readable_replication(view: ControlView, bucket: str) -> Replication | None:
+    """Returns None for the settings of a later release, so that one bucket does not stop work on the others."""
+    try:
+        return view.replication(bucket)
+    except VersionRefused:
+        return None
+
+
+def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
+    """Returns the buckets of the region that none of the others is known to hold in full."""
+    settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
+    return [
+        name for name, one in settings if one is None or (one.holds(region) and not any(map(one.holds_all, but_not)))
+    ]
+
+
+def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
+    """Raises Unavailable geo.settings_behind unless these regions hold the bucket. A witness holds none."""
+    if not all(map(view.replication(bucket).holds, regions)):
+        raise Unavailable("geo.settings_behind", f"the regions do not agree yet on which of them hold {bucket}")
+
+
+def drop_job(view: ControlView, bucket: str) -> JobRow | None:
+    """Returns the job that drops this region's copies of the bucket, while there is one."""
+    jobs = (job for job in view.live_jobs() if job.kind == DROP_COPIES)
+    return next((job for job in jobs if any(one.value == bucket for one in job.arguments)), None)
+
+
+def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
+    """Returns the bucket's desired replication, from the control group. One without an identity has no peers."""
+    identity, settings = view.shared_bucket(row.name), view.replication(row.name)
+    peers = settings.peers(federation) if identity else ()
+    others_seed = federation.own.name not in settings.sources or any(
+        settings.holds_all(region) and settings.is_established(region) for region in peers
+    )
+    return ShareBucket(
+        bucket=row.name,
+        created=row.created,
+        identity=identity,
+        own=federation.own.number,
+        peers=tuple(region.number for region in peers),
+        filters=tuple(map(settings.filters, peers)),
+        stale=others_seed and not settings.holds(federation.own),
+        added=tuple(one.number for one in peers if one.name in dict(settings.added) or settings.is_filtered(one)),
+    )
+
+
+def is_as_wanted(share: Share, wanted: ShareBucket) -> bool:
+    """Returns whether the shard has carried the command out."""
+    has = (share.created, share.identity, share.own, tuple(feed.region for feed in share.feeds))
+    same_rules = [feed.filters for feed in share.feeds] == list(map(fingerprint, wanted.filters))
+    return same_rules and has == (wanted.created, wanted.identity, wanted.own, wanted.peers)
+
+
+def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int) -> SharedCommand | None:
+    """Returns what the shard is to do next about a bucket. `wanted` is None for one that was deleted."""
+    if share is None:
+        return wanted
+    if wanted is None or wanted.created != share.created or not share.own:
+        return ForgetBucket(bucket=share.bucket, created=share.created)
+    if not is_as_wanted(share, wanted):
+        return wanted
+    if share.adopting:
+        return AdoptVersions(bucket=share.bucket)
+    old_unix_ms = now_unix_ms - TOMBSTONE_MS_MIN
+    if share.identity and share.collectable and stamp_ms(share.collectable) < old_unix_ms - COLLECT_EVERY_MS:
+        return CollectTombstones(bucket=share.bucket, before=stamp_of(old_unix_ms))
+    return None
+
+
+async def shares_of(meta: MetaClient, group: GroupId, *, bucket: str = "", deadline: float) -> dict[str, Share]:
+    """Returns the replicated buckets of a shard by name: all of them, or only `bucket`."""
+    shares: dict[str, Share] = {}
+    query = ListShares(bucket=bucket)
+    while True:
+        page = await meta.read_group(group, query, deadline=deadline)
+        shares.update((share.bucket, share) for share in page.shares)
+        if not page.more:
+            return shares
+        query = ListShares(after=page.shares[-1].bucket)

@@ -1,0 +1,176 @@
+"""The Merkle tree of a bucket over all shards of this region, and what other regions may ask about it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import AsyncIterator, Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from dwd.base.clock import Clock
+from dwd.base.crdt.merkle import FANOUT, LEAVES
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import GroupId, RegionId
+from dwd.base.regions import Region
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication import anti_entropy
+from dwd.meta.core.shard.replication.anti_entropy import place_of, sum_nodes
+from dwd.meta.core.shard.replication.anti_entropy_queries import (
+    Sighting,
+    SightingsAnswer,
+    SumTree,
+    SurveyLeaves,
+    TreeAnswer,
+    TreeNode,
+)
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, SettleDebts
+from dwd.meta.core.shard.replication.rows import Debt, Slot
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET
+from dwd.regions.replication.messages import TAKEN, Acknowledgement
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.receiver import find_entries, unknown_bucket
+from dwd.regions.replication.shard_config import require_holders
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RootAnswer:
+    """`branches` are left out where the roots are equal."""
+
+    root: TreeNode
+    branches: tuple[TreeNode, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CompareRoot(Ask[RootAnswer]):
+    """Tells the asker's root of a bucket, and asks for the other one."""
+
+    bucket: str
+    identity: int
+    root: TreeNode
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TellLeaves(Ask[TreeAnswer]):
+    """Asks for the leaves of some branches."""
+
+    bucket: str
+    identity: int
+    branches: tuple[int, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TellSightings(Ask[SightingsAnswer]):
+    """Asks for a page of the entries in some leaves, as they stand with the asker."""
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    leaves: tuple[int, ...]
+    after: Slot | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SendAgain(Ask[Acknowledgement]):
+    """Asks a region to owe these slots to the asker."""
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    slots: tuple[Slot, ...]
+
+
+class Trees:
+    """Answers for this region, whether another one asks or this one compares itself with `other`.
+
+    Every method raises Unavailable where the bucket is not shared here, InvalidArgument, and as `MetaClient` does.
+    """
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta = meta
+        self._clock = clock
+
+    def serve(self, links: Links) -> None:
+        """Begins to answer other regions."""
+        links.serve(CompareRoot, self._root)
+        links.serve(TellLeaves, self._leaves)
+        links.serve(TellSightings, self.sightings)
+        links.serve(SendAgain, self.send_again)
+
+    async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
+        """Returns the leaves of the branches, or without any all branches."""
+        self._check(bucket, identity, fits=len(branches) <= FANOUT)
+        query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._soon()
+        total: tuple[TreeNode, ...] = ()
+        for group in self._meta.holders(bucket):
+            found = await self._meta.read_group(group, query, deadline=deadline)
+            total = sum_nodes((node.number, node.digest, node.versions) for node in (*total, *found.nodes))
+        return total
+
+    async def sightings(self, other: Region, ask: TellSightings) -> SightingsAnswer:
+        """Returns the first page of what all shards hold in the leaves."""
+        self._check(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
+        require_holders(self._meta.view, ask.bucket, other)
+        query = SurveyLeaves(bucket=ask.bucket, region=other.number, leaves=ask.leaves, after=ask.after)
+        page, deadline = SightingsAnswer(sightings=(), more=False), self._soon()
+        for group in self._meta.holders(ask.bucket):
+            found = await self._meta.read_group(group, query, deadline=deadline)
+            both = sorted((*page.sightings, *found.sightings), key=lambda one: place_of(one.slot))
+            more = page.more or found.more or len(both) > anti_entropy.PAGE_ROWS
+            page = SightingsAnswer(sightings=tuple(both[: anti_entropy.PAGE_ROWS]), more=more)
+        return page
+
+    async def pages(
+        self, other: Region, bucket: str, identity: int, after: Slot | None = None
+    ) -> AsyncIterator[tuple[Sighting, ...]]:
+        """Yields the entries of a bucket in the order of leaves, as they stand with the other region."""
+        ask, more = TellSightings(bucket=bucket, identity=identity, leaves=tuple(range(LEAVES)), after=after), True
+        while more and (page := await self.sightings(other, ask)).sightings:
+            yield page.sightings
+            ask, more = replace(ask, after=page.sightings[-1].slot), page.more
+
+    async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
+        """Makes debts of the slots. They are never forced, so what was deleted long ago does not come back."""
+        self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
+        require_holders(self._meta.view, ask.bucket, other)
+        found = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._soon())
+        now, revived = self._clock.unix_ms(), self._meta.view.bucket_revived(ask.bucket, ask.identity)
+        debts = []
+        for slot, entry in found.items():
+            reason = OUTLIVED_BUCKET.reason if entry.changed < revived and not entry.register.deleted else ""
+            debts.append(Debt(slot=slot, changed=entry.changed, due_unix_ms=now, reason=reason))
+        await owe(self._meta, ask.bucket, other.number, debts, deadline=self._soon())
+        return TAKEN
+
+    async def _root(self, other: Region, ask: CompareRoot) -> RootAnswer:
+        require_holders(self._meta.view, ask.bucket, other)
+        branches = await self.nodes(ask.bucket, ask.identity)
+        root = root_of(branches)
+        return RootAnswer(root=root, branches=() if root == ask.root else branches)
+
+    async def _leaves(self, other: Region, ask: TellLeaves) -> TreeAnswer:
+        require_holders(self._meta.view, ask.bucket, other)
+        return TreeAnswer(nodes=await self.nodes(ask.bucket, ask.identity, ask.branches))
+
+    def _check(self, bucket: str, identity: int, *, fits: bool) -> None:
+        if not fits:
+            raise InvalidArgument("geo.malformed", "a comparison asks for too much at once")
+        if not identity or self._meta.view.shared_bucket(bucket) != identity:
+            raise unknown_bucket(bucket)
+
+    def _soon(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def root_of(branches: Sequence[TreeNode]) -> TreeNode:
+    """Returns the sum of the branches, which is all zeros for an empty bucket."""
+    return sum_nodes([(0, b"", 0), *((0, node.digest, node.versions) for node in branches)])[0]
+
+
+async def owe(meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float) -> None:
+    """Writes up to STEP_ROWS debts into the shards that hold their keys."""
+    by_group: defaultdict[GroupId, list[Debt]] = defaultdict(list)
+    for debt in debts:
+        by_group[meta.view.group_of(bucket, debt.slot.key)].append(debt)
+    for group, owed in by_group.items():
+        await meta.shard(group, SettleDebts(bucket=bucket, region=region, owed=tuple(owed)), deadline=deadline)

@@ -1,0 +1,98 @@
+"""Lists the multipart uploads of all regions of a bucket, since each goes on through any of them.
+
+A region that does not answer is left out and named, so that a listing works during a partition.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.regions import Federation, Region
+from dwd.base.upload_ids import keeps_uploads, other_home
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.receiver import unknown_bucket
+from dwd.regions.replication.shard_config import readable_replication, require_holders
+from dwd.runtime.concurrency import for_each_concurrent
+
+LIST_SECONDS = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskUploads(Ask[UploadsAnswer]):
+    """Asks for a page of the uploads that began in a region. Their data keys stay there."""
+
+    bulk: ClassVar[bool] = True
+    identity: int
+    query: ListUploads
+
+
+class UploadLister:
+    """Implements `Uploads`. It asks and answers `AskUploads`."""
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        links.serve(AskUploads, self._answer)
+
+    async def page(
+        self, federation: Federation, query: ListUploads, *, deadline: float
+    ) -> tuple[UploadsAnswer, tuple[str, ...]]:
+        pages = [await self._meta.list_uploads(query, deadline=deadline)]
+        settings = readable_replication(self._meta.view, query.bucket)
+        if settings is None or not settings.holds(federation.own):
+            return pages[0], ()
+        soon = min(deadline, self._clock.monotonic() + LIST_SECONDS)
+        missing: list[str] = []
+
+        async def ask(region: Region) -> None:
+            try:
+                pages.append(await self._page_of(federation, region, query, soon))
+            except DwError:
+                missing.append(region.name)
+
+        homes = [one for one in federation.peers() if settings.holds(one) and keeps_uploads(one, federation)]
+        await for_each_concurrent(homes, ask, at_once=len(homes))
+        return _merged(pages, query.limit), tuple(sorted(missing))
+
+    async def _page_of(
+        self, federation: Federation, home: Region, query: ListUploads, deadline: float
+    ) -> UploadsAnswer:
+        """Leaves out uploads whose ids name no region, since no other region could forward their requests."""
+        identity = self._meta.view.shared_bucket(query.bucket)
+        while True:
+            page = await self._links.ask(home, AskUploads(identity=identity, query=query), deadline=deadline)
+            uploads = tuple(one for one in page.uploads if other_home(one.upload, federation) == home)
+            if uploads or page.prefixes or not (page.truncated and page.uploads):
+                return replace(page, uploads=uploads)
+            query = replace(query, after_key=page.uploads[-1].key, after_upload=page.uploads[-1].upload)
+
+    async def _answer(self, asker: Region, ask: AskUploads) -> UploadsAnswer:
+        view, bucket = self._meta.view, ask.query.bucket
+        require_holders(view, bucket, asker)
+        if not ask.identity or view.shared_bucket(bucket) != ask.identity:
+            raise unknown_bucket(bucket)
+        page = await self._meta.list_uploads(ask.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        return replace(page, uploads=tuple(replace(one, sealing=b"") for one in page.uploads))
+
+
+def _merged(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
+    """Returns one page, which reaches no further than the shortest of those that are truncated."""
+    ends = [max(places) for page in pages if page.truncated and (places := _places(page))]
+    found = sorted({place for page in pages for place in _places(page)})
+    shown = (found[: found.index(min(ends)) + 1] if ends else found)[:limit]
+    rows = {(one.key, one.upload): one for page in pages for one in page.uploads}
+    return UploadsAnswer(
+        uploads=tuple(rows[place] for place in shown if place in rows),
+        prefixes=tuple(place[0] for place in shown if place not in rows),
+        truncated=bool(ends) or len(shown) < len(found),
+    )
+
+
+def _places(page: UploadsAnswer) -> list[tuple[str, str]]:
+    return [*((one.key, one.upload) for one in page.uploads), *((prefix, "") for prefix in page.prefixes)]

@@ -1,0 +1,92 @@
+"""Opens and closes strong-bucket configs (`Pact`), and computes their quorums as regions join and leave."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.errors import InvalidArgument
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.replication import Replication
+from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, changing
+
+
+def drafted(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
+    """Returns the bucket config that the next revision would open. Witnesses vote only as far as they help."""
+    holders = tuple(region.number for region in charter.members() if settings.holds(region))
+    witnesses = tuple(region.number for region in charter.members() if region.witness)
+    odd = witnesses[: 1 - len(holders) % 2]
+    return Pact(bucket=bucket, identity=identity, era=charter.revision + 1, holders=holders, witnesses=odd)
+
+
+def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: Replication) -> FederationConfig:
+    """Adds the bucket's config to the federation's. Raises InvalidArgument; Unavailable while one is closing."""
+    if known := charter.pact_of(bucket, identity):
+        if known.state is PactState.CLOSING:
+            raise changing(bucket)
+        return charter
+    pact = drafted(charter, bucket, identity, settings)
+    if len(pact.holders) < COPIES:
+        raise InvalidArgument(
+            "geo.invalid_level",
+            f"consistency `strong` needs {COPIES} regions that hold the bucket; one is linearizable anyway",
+            hint="add one with --regions",
+        )
+    if len(charter.pacts) >= PACTS_MAX:
+        raise InvalidArgument("geo.invalid_level", f"a federation has at most {PACTS_MAX} strong buckets")
+    return replace(charter, pacts=(*charter.pacts, pact))
+
+
+def closed(charter: FederationConfig, *, bucket: str, identity: int) -> FederationConfig:
+    """Marks the bucket's config as closing. One that never took a write ends at once."""
+    pact = charter.pact_of(bucket, identity)
+    if pact is None:
+        return charter
+    return _with_state(charter, pact, None if pact.state is PactState.OPENING else PactState.CLOSING)
+
+
+def advanced(charter: FederationConfig, *, pact: Pact) -> FederationConfig:
+    """Moves the bucket's config to the next state, for which all regions are ready, unless it has changed."""
+    return _with_state(charter, pact, PactState.ACTIVE if pact.state is PactState.OPENING else None)
+
+
+def voters(charter: FederationConfig, pact: Pact) -> list[Region]:
+    """Returns the voters that were not removed."""
+    return [region for region in charter.members() if region.number in pact.voters]
+
+
+def quorum(charter: FederationConfig, pact: Pact) -> int:
+    """Returns how many must agree. If a majority was removed, all remaining voters can still close the config."""
+    return min(pact.majority, len(voters(charter, pact))) if pact.state is PactState.CLOSING else pact.majority
+
+
+def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
+    """Returns how many regions must have the bytes of a write, the writer among them. Those that were given up as lost
+    are not waited for. A writer that was given up itself still needs another.
+    """
+    others = {region.number for region in _standing(charter, pact)} - {writer.number}
+    return min(COPIES, 1 + len(others.intersection(pact.holders)))
+
+
+def survival(charter: FederationConfig, pact: Pact) -> tuple[bool, str]:
+    """Returns whether the bucket survives the loss of any one more region, and in words what happens then."""
+    standing = _standing(charter, pact)
+    holders = sum(region.number in pact.holders for region in standing)
+    if len(standing) < pact.majority:
+        return False, "no majority of its voters is left"
+    if holders < COPIES:
+        return False, "new objects are in one region only"
+    if len(standing) == pact.majority:
+        return False, "the loss of a region loses nothing, but stops reads and writes"
+    if holders == COPIES:
+        return True, "reads and deletions go on at once, other writes once the lost region is failed over"
+    return True, "reads and writes go on at once"
+
+
+def _standing(charter: FederationConfig, pact: Pact) -> list[Region]:
+    return [region for region in voters(charter, pact) if region.state is not RegionState.FENCED]
+
+
+def _with_state(charter: FederationConfig, pact: Pact, state: PactState | None) -> FederationConfig:
+    if state is None:
+        return replace(charter, pacts=tuple(one for one in charter.pacts if one != pact))
+    return replace(charter, pacts=tuple(replace(one, state=state) if one == pact else one for one in charter.pacts))

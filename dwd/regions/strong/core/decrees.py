@@ -1,0 +1,104 @@
+"""The proposer's rules: which decree follows another, and what the votes of a majority prove.
+
+Invariants: a draft is judged at most once in any line of decrees; along such a line dots only rise.
+Source: Rystsov 2018, "CASPaxos: replicated state machines without logs".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import assert_never
+
+from dwd.base.crdt.clock import next_dot, region_of, vector_of
+from dwd.base.crdt.register import NO_DOT
+from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.ids import Stamp
+from dwd.meta.core.shard.commands import Precondition
+from dwd.meta.core.shard.strong.rows import VERDICTS_MAX, Decree, DraftVerdict, Fate, KeyVote
+
+BALLOT_RANDOM_BITS = 12
+ANY = Precondition()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Motion:
+    """Asks that a draft be judged. `etag` is None for a deletion; `seen` is the dot that the key must still have."""
+
+    draft: Stamp
+    etag: str | None = None
+    condition: Precondition = ANY
+    seen: Stamp = NO_DOT
+    withdrawn: bool = False
+
+
+def next_ballot(highest: int, lot: int, lost: int) -> int:
+    """Returns a ballot above `highest`, the further the more rounds were `lost`. The `lot` only makes ties rare."""
+    return ((highest >> BALLOT_RANDOM_BITS) + 1 + lost) << BALLOT_RANDOM_BITS | lot
+
+
+def newest(majority: Sequence[KeyVote]) -> KeyVote:
+    """Returns the vote whose decree includes all that was chosen before the majority answered."""
+    return max(majority, key=lambda vote: (vote.accepted, vote.chosen))
+
+
+def is_chosen(majority: Sequence[KeyVote]) -> bool:
+    """Returns whether the votes prove that their newest decree can never be undone.
+
+    A decree below its voter's promise proves nothing: it may have been relearned after that promise was given.
+    """
+    top = newest(majority)
+    return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
+
+
+def amended(decree: Decree, motion: Motion) -> Decree:
+    """Returns the decree that has judged the motion. A refusal is kept too, so that the draft can be given up."""
+    if decree.is_done_with(motion.draft):
+        return decree
+    fate = judge(decree, motion)
+    verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=fate))
+    floor = max((decree.floor, *(verdict.draft for verdict in verdicts[:-VERDICTS_MAX])))
+    decree = replace(decree, verdicts=verdicts[-VERDICTS_MAX:], floor=floor)
+    if not changes(decree, motion):
+        return decree
+    seen = vector_of((decree.dot, *decree.vector) if decree.dot else ())
+    dot = max(motion.draft, next_dot(max(seen, default=0), NO_DOT, region_of(motion.draft)))
+    return replace(decree, dot=dot, vector=seen, etag=motion.etag, draft=motion.draft)
+
+
+def changes(decree: Decree, motion: Motion) -> bool:
+    """Returns whether the motion writes or deletes an object where the decree holds."""
+    return refusal(judge(decree, motion)) is None and (motion.etag is not None or decree.etag is not None)
+
+
+def judge(decree: Decree, motion: Motion) -> Fate:
+    """Returns what becomes of the motion where the decree holds. Conditions are those of RFC 9110 section 13.2.2."""
+    if motion.withdrawn:
+        return Fate.WITHDRAWN
+    if motion.seen not in {NO_DOT, decree.dot}:
+        return Fate.NOT_AS_SEEN
+    condition, names = motion.condition, {"*", decree.etag}
+    if decree.etag is None:
+        return Fate.NOTHING_TO_MATCH if condition.if_match else Fate.DONE_ON_NOTHING
+    if condition.if_match and names.isdisjoint(condition.if_match):
+        return Fate.NO_MATCH
+    return Fate.DONE_ON_OBJECT if names.isdisjoint(condition.if_none_match) else Fate.UNWANTED_MATCH
+
+
+def refusal(fate: Fate) -> DwError | None:
+    """Returns what the writer is told, as a shard would have told it. None: the write took effect."""
+    match fate:
+        case Fate.DONE_ON_NOTHING | Fate.DONE_ON_OBJECT:
+            return None
+        case Fate.NOTHING_TO_MATCH:
+            return NotFound("objects.no_such_key", "there is no such object to match")
+        case Fate.NO_MATCH:
+            return Conflict("objects.precondition_failed", "the object is not the one named", condition="If-Match")
+        case Fate.UNWANTED_MATCH:
+            return Conflict("objects.precondition_failed", "the object is there already", condition="If-None-Match")
+        case Fate.NOT_AS_SEEN:
+            return Conflict("meta.object_changed", "the object is not what it was when its deletion was decided")
+        case Fate.WITHDRAWN:
+            return Conflict("geo.write_withdrawn", "the write is too old to be finished", hint="begin it anew")
+        case _:
+            assert_never(fate)

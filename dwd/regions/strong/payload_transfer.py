@@ -1,0 +1,100 @@
+"""Transfers the data of strong writes with `ObjectReplicator`: a draft to a second region, a chosen value here."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import Stamp
+from dwd.base.regions import Region
+from dwd.base.strong_buckets import Pact
+from dwd.base.versions import NULL_VERSION, draft_name
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.strong.commands import EnactDecree
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication.messages import Acknowledgement
+from dwd.regions.replication.quorum import AskToCarry, require_exchange, until_taken
+from dwd.regions.replication.sender import Sender
+from dwd.regions.strong.core import bucket_config
+from dwd.regions.strong.messages import AskMemory
+from dwd.regions.strong.quorum_client import QuorumClient
+from dwd.runtime.concurrency import first_error
+
+HEAD_START_SECONDS = 2.0
+WATCH_SECONDS = 1.0
+"""The interval of liveness checks during a transfer, which may legitimately take long."""
+DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
+"""A turn is deferred while the feed, or another request, is ahead with the same bytes."""
+
+
+class PayloadTransfer:
+    """Sends drafts to other holders, and fetches the bytes of chosen ones."""
+
+    def __init__(self, *, meta: MetaClient, quorums: QuorumClient, links: Links, sender: Sender) -> None:
+        self._meta, self._quorums, self._links, self._sender = meta, quorums, links, sender
+
+    async def secure(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
+        """Returns once enough regions have the draft, or it has been decided. Raises Unavailable geo.no_quorum."""
+        quorums, slot = self._quorums, Slot(key=key, name=draft_name(draft))
+
+        async def send(region: Region) -> None:
+            await self._carry(pact, region, partial(self._sender.replicator(region, row).carry, slot))
+
+        federation = quorums.federation()
+        needed, others = bucket_config.copies(federation.charter, pact, federation.own) - 1, quorums.other_holders(pact)
+        done, why = await quorums.first(needed, others, send, head_start_seconds=HEAD_START_SECONDS, deadline=deadline)
+        if len(done) < needed:
+            raise Unavailable(
+                "geo.no_quorum",
+                f"bucket {pact.bucket} is strong, and no second region took the bytes ({why})",
+                hint="see `dwctl region health`; if the other holder is lost, `dwctl failover region --help`",
+            )
+
+    async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
+        """Returns once clients here see the chosen value or a later one. Raises Unavailable geo.bytes_away, whose field
+        `lost` means that every remaining region has answered.
+        """
+        quorums, lacking = self._quorums, []
+
+        async def fetch(region: Region) -> None:
+            for name in (draft_name(chosen.decree.draft), NULL_VERSION):  # in the order in which the bytes move there
+                request = AskToCarry(bucket=pact.bucket, identity=pact.identity, slot=Slot(key=chosen.key, name=name))
+                await self._carry(pact, region, partial(self._links.ask, region, request, deadline=deadline))
+                if await enact():
+                    return
+            lacking.append(region)
+            raise Unavailable("geo.bytes_away", "it lacks them too")
+
+        async def enact() -> bool:
+            return (await self._meta.keyed(chosen, deadline=deadline)).existed
+
+        if await enact():
+            return
+        others = quorums.other_holders(pact)
+        done, why = await quorums.first(1, others, fetch, head_start_seconds=HEAD_START_SECONDS, deadline=deadline)
+        if not done and not await enact():
+            raise Unavailable(
+                "geo.bytes_away",
+                f"the newest bytes of {chosen.key!r} have not come to this region ({why})",
+                hint="try again, or in the region that took the write; the key can still be replaced or deleted",
+                lost=len(lacking) == len(others) < len(pact.holders) - 1,
+            )
+
+    async def _carry(self, pact: Pact, region: Region, turn: Callable[[], Awaitable[Acknowledgement]]) -> None:
+        async def watch() -> None:
+            while True:
+                await asyncio.sleep(WATCH_SECONDS)
+                await self._quorums.ask(AskMemory(bucket=pact.bucket, era=pact.era), region)
+
+        require_exchange(self._quorums.federation().own, region)
+        try:
+            async with asyncio.TaskGroup() as group:
+                watching = group.create_task(watch())
+                await until_taken(turn, DEFERRED_PAUSES)
+                watching.cancel()
+        except BaseExceptionGroup as failures:
+            raise first_error(failures) from failures

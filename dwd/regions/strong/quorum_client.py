@@ -1,0 +1,160 @@
+"""Asks several regions, this one like any other, and goes on as soon as enough have answered."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation, Unavailable
+from dwd.base.ids import GroupId
+from dwd.base.regions import Federation, Region
+from dwd.base.strong_buckets import Pact
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.strong.commands import GetPactMarks, MarkPact
+from dwd.meta.core.shard.strong.rows import PactMark, PactMarks
+from dwd.regions.membership.ports import A, Ask, Links, R
+from dwd.regions.strong.core import bucket_config
+from dwd.runtime.concurrency import first_error
+
+ASK_SECONDS = 8.0
+UNFOUNDED = "the disks of the region are older than the pact, and its objects differ from those of the other holders"
+
+
+class QuorumClient:
+    """Calls the voters of a strong bucket, and remembers which of them answer first."""
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
+        self._recounts: dict[int, int] = {}
+        """The mark RECOUNT as it was last read, by the era of each pact that is founded here."""
+        self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
+        self._counted: dict[int, float] = {}
+        """When each region was last among those that answered first."""
+
+    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+        """Has `handler` answer requests of that kind, from other regions and from this one."""
+        self._handlers[kind] = handler
+        self._links.serve(kind, handler)
+
+    def federation(self) -> Federation:
+        """Returns the federation as this node knows it. Raises Unavailable."""
+        federation = self._view.federation()
+        if federation is None:
+            raise Unavailable("federation.none", "this node is in no federation yet")
+        return federation
+
+    def soon(self) -> float:
+        """Returns the deadline of one step."""
+        return self._clock.monotonic() + ASK_SECONDS
+
+    async def ask(self, request: Ask[A], region: Region) -> A:
+        """Returns the region's answer. Raises as `Links.ask` does."""
+        if region.number != self.federation().own.number:
+            return await self._links.ask(region, request, deadline=self.soon())
+        answer: A = await self._handlers[type(request)](region, request)
+        return answer
+
+    def other_holders(self, pact: Pact) -> list[Region]:
+        """Returns the other regions that hold the bucket, those first that have been quick lately."""
+        others = [region for region in self.federation().others() if region.number in pact.holders]
+        return sorted(others, key=lambda region: -self._counted.get(region.number, 0.0))
+
+    def first_shard(self, pact: Pact) -> GroupId:
+        """Returns the shard that stores this region's `PactMarks` for the bucket."""
+        return self._view.group_of(pact.bucket, "")
+
+    async def mark(self, pact: Pact, mark: PactMark) -> int:
+        """Sets a mark in this region, and returns its log index."""
+        command = MarkPact(bucket=pact.bucket, era=pact.era, mark=mark)
+        return (await self._meta.shard(self.first_shard(pact), command, deadline=self.soon())).index
+
+    async def marks(self, pact: Pact) -> PactMarks:
+        """Reads this region's marks, linearizably."""
+        query = GetPactMarks(bucket=pact.bucket, era=pact.era)
+        return await self._meta.read_key(pact.bucket, "", query, deadline=self.soon())
+
+    async def is_founded(self, pact: Pact) -> bool:
+        """Returns whether this holder has the objects from before the bucket became strong, which have no votes."""
+        if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
+            eras = {one.era for one in self.federation().charter.pacts}
+            self._recounts = {era: mark for era, mark in self._recounts.items() if era in eras}
+            self._recounts[pact.era] = marks.recount
+        return pact.era in self._recounts
+
+    async def require_founded(self, pact: Pact) -> None:
+        """Raises Unavailable geo.relearning unless `is_founded`."""
+        if not await self.is_founded(pact):
+            raise Unavailable("geo.relearning", UNFOUNDED, hint="use another region; see `dwctl geo consistency`")
+
+    async def majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
+        """Returns the answers of the first majority. Asks again if a voter began to relearn while they were counted.
+
+        Raises Unavailable geo.no_quorum, geo.relearning.
+        """
+        while True:
+            await self.require_founded(pact)
+            before = self._recounts[pact.era]
+            answers = await self._count(pact, request, deadline)
+            after = self._recounts[pact.era] = (await self.marks(pact)).recount
+            if after == before:
+                return answers
+
+    async def _count(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
+        charter = self.federation().charter
+        needed, voters = bucket_config.quorum(charter, pact), bucket_config.voters(charter, pact)
+        answers, why = await self.first(needed, voters, partial(self.ask, request), deadline=deadline)
+        if len(answers) < max(needed, 1):
+            raise Unavailable(
+                "geo.no_quorum",
+                f"bucket {pact.bucket} is strong and needs {needed} of {len(pact.voters)} regions,"
+                f" but only {len(answers)} answered ({why})",
+                hint="use a region of the majority; the header `x-dwd-consistency: local` reads what may be old",
+            )
+        return answers
+
+    async def first(
+        self,
+        needed: int,
+        regions: Sequence[Region],
+        act: Callable[[Region], Awaitable[A]],
+        *,
+        head_start_seconds: float = 0.0,
+        deadline: float,
+    ) -> tuple[list[A], str]:
+        """Returns what `act` gave for `needed` regions; or for fewer, with the reasons.
+
+        With a head start, each region has so long before the next is tried too, unless it fails sooner.
+        """
+        answers: list[A] = []
+        missing = {region.name: "no answer in time" for region in regions}
+        tasks: list[asyncio.Task[None]] = []
+
+        async def reach(region: Region) -> None:
+            try:
+                answers.append(await act(region))
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                missing[region.name] = error.message
+                return
+            del missing[region.name]
+            self._counted[region.number] = self._clock.monotonic()
+            if len(answers) >= needed:
+                for task in tasks:
+                    task.cancel()
+
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(deadline - self._clock.monotonic()), asyncio.TaskGroup() as group:
+                    for region in regions:
+                        if tasks and head_start_seconds:
+                            await asyncio.wait(tasks[-1:], timeout=head_start_seconds)
+                        if len(answers) < needed:
+                            tasks.append(group.create_task(reach(region)))
+        except BaseExceptionGroup as failures:
+            raise first_error(failures) from failures
+        return answers, "; ".join(f"{name}: {why}" for name, why in missing.items()) or "the others were removed"

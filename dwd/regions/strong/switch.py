@@ -1,0 +1,209 @@
+"""Turns `strong` on and off. The charter says how far that has come, so any node can go on with it.
+
+Invariants:
+* a pact becomes active only after every shard of every region refuses plain writes, and all earlier ones have reached
+  all holders, whose trees are equal. So all holders start from the same objects;
+* by then each region has told the holders a watermark. So they notice all disks that would take plain writes;
+* a pact ends only after no voter takes drafts any more, and every holder shows all that was accepted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
+from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.base.replication import Replication
+from dwd.base.strong_buckets import Pact, PactState, not_offered
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.shard.replication.entries import not_shared
+from dwd.meta.core.shard.strong.rows import PactMark
+from dwd.objects.context import Context
+from dwd.objects.strong_settings import incompatible_setting
+from dwd.regions.membership.config_paxos import ConfigPaxos
+from dwd.regions.membership.ports import Links
+from dwd.regions.replication import shard_config
+from dwd.regions.replication.comparison import BucketDiff, Comparison
+from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.rollback.watermarks import Watermarks
+from dwd.regions.replication.tree import Trees
+from dwd.regions.strong.core import bucket_config
+from dwd.regions.strong.messages import AskMemory, AskPactReadiness, PactReadiness
+from dwd.regions.strong.quorum_client import QuorumClient
+from dwd.regions.strong.reader import StrongReader
+from dwd.regions.strong.vote_recovery import VoteRecovery
+
+AGAIN_SECONDS = 0.2
+COMPARE_SECONDS = 2.0
+ROLL_CALL_SECONDS = 3.0
+
+
+class Switch:
+    """`follow` returns once every shard here follows a charter, or a later one."""
+
+    def __init__(
+        self,
+        *,
+        context: Context,
+        quorums: QuorumClient,
+        links: Links,
+        paxos: ConfigPaxos,
+        reading: StrongReader,
+        memory: VoteRecovery,
+        watermarks: Watermarks,
+        follow: Callable[[bytes, Region], Awaitable[Federation]],
+    ) -> None:
+        self._meta, self._clock, self._links = context.meta, context.clock, links
+        self._quorums, self._paxos, self._reading, self._follow = quorums, paxos, reading, follow
+        self._memory, self._watermarks = memory, watermarks
+        quorums.serve(AskPactReadiness, self._answer)
+
+    async def turn_on(self, bucket: str, settings: Replication, *, deadline: float) -> None:
+        """Begins a pact. Raises InvalidArgument; Unavailable while a region is away, since writes would wait for it."""
+        charter, identity = self._quorums.federation().charter, self._meta.view.shared_bucket(bucket)
+        if not identity:
+            raise not_shared(bucket)
+        amend = partial(bucket_config.opened, bucket=bucket, identity=identity, settings=settings)
+        if amend(charter) != charter:
+            pact = bucket_config.drafted(charter, bucket, identity, settings)
+            if what := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
+                raise not_offered(bucket, what)
+            await self._require_all(charter, pact, deadline)
+        await self._paxos.change(amend, deadline=deadline)
+
+    async def turn_off(self, pact: Pact, *, deadline: float) -> None:
+        """Begins to end a pact. Raises Unavailable while a voter is away."""
+        if pact.state is PactState.ACTIVE:
+            await self._require_all(self._quorums.federation().charter, pact, deadline)
+        await self._paxos.change(
+            partial(bucket_config.closed, bucket=pact.bucket, identity=pact.identity), deadline=deadline
+        )
+
+    async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
+        """Advances the bucket's pact until it is active or over. Returns what it still waits for then, if anything."""
+        limit = self._clock.monotonic() + patience_seconds
+        while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
+            if obstacle := await self.advance(pact, deadline=deadline):
+                if self._clock.monotonic() >= limit:
+                    return obstacle
+                await asyncio.sleep(AGAIN_SECONDS)
+        return ""
+
+    async def advance(self, pact: Pact, *, deadline: float) -> str:
+        """Takes an opening or closing pact to its next state, or returns why it cannot."""
+        if obstacle := await self.obstacle(pact, deadline=deadline):
+            return obstacle
+        charter = await self._paxos.change(partial(bucket_config.advanced, pact=pact), deadline=deadline)
+        await self._ask_all(charter, pact, 0, deadline)  # so that writes are taken everywhere when this returns
+        return ""
+
+    async def obstacle(self, pact: Pact, *, deadline: float) -> str:
+        """Returns what an opening or closing pact waits for. All regions close their shards before any is judged."""
+        charter = self._quorums.federation().charter
+        return await self._ask_all(charter, pact, 0, deadline) or await self._ask_all(charter, pact, pact.era, deadline)
+
+    async def absent(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
+        """Returns which voters take no part now, and why. Those that relearn go on without the voters that are named.
+
+        Raises InvalidArgument.
+        """
+        federation = self._quorums.federation()
+        voters = bucket_config.voters(federation.charter, pact)
+        without = tuple(region.number for region in voters if region.name in relearn_without)
+        if len(without) < len(set(relearn_without)) or (without and federation.own.number not in pact.holders):
+            names = ", ".join(region.name for region in voters)
+            raise InvalidArgument("geo.invalid_region", f"name a voter ({names}), in a region that holds the bucket")
+        if federation.own.number not in pact.voters:
+            return ""
+        request = AskMemory(bucket=pact.bucket, era=pact.era, without=without)
+        return await self._obstacles(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
+
+    async def found(self, pact: Pact, *, deadline: float) -> None:
+        """Lets a holder whose disks are older than the pact serve again, once its objects equal those of the others."""
+        if not await self._quorums.is_founded(pact):
+            await self._unsent(self._quorums.federation(), pact, deadline)
+
+    async def learn_pacts(self, peer: Region) -> None:
+        """Has every shard follow the pacts that the peer knows. A majority confirms those that are still opening."""
+        quorums = self._quorums
+        await self._paxos.greet(peer, quorums.federation().charter, deadline=quorums.soon())
+        if any(one.state is PactState.OPENING for one in quorums.federation().charter.pacts):
+            await self._paxos.change(lambda charter: charter, deadline=quorums.soon())
+        await self._follow(encode_charter(quorums.federation().charter), peer)
+
+    async def _require_all(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
+        if why := await self._ask_all(charter, pact, 0, deadline):
+            raise Unavailable(
+                "geo.no_quorum",
+                f"turning `strong` on or off needs every region, and not all answer ({why})",
+                hint="wait for it, or take one that is lost for good away with `dwctl region remove`",
+            )
+
+    async def _ask_all(self, charter: FederationConfig, pact: Pact, era: int, deadline: float) -> str:
+        request = AskPactReadiness(charter=encode_charter(charter), era=era)
+        # A region that held the bucket once may have writes that it has not sent.
+        writers = pact.state is PactState.OPENING
+        regions = [one for one in charter.members() if one.number in pact.voters or (writers and not one.witness)]
+        return await self._obstacles(request, regions, deadline)
+
+    async def _obstacles(self, request: AskPactReadiness | AskMemory, regions: list[Region], deadline: float) -> str:
+        async def ask(region: Region) -> None:
+            if obstacle := (await self._quorums.ask(request, region)).obstacle:
+                raise Conflict("geo.strong_changing", obstacle)
+
+        ready, why = await self._quorums.first(len(regions), regions, ask, deadline=deadline)
+        return "" if len(ready) == len(regions) else why
+
+    async def _answer(self, asking: Region, request: AskPactReadiness) -> PactReadiness:
+        federation = await self._follow(request.charter, asking)
+        pact = next((one for one in federation.charter.pacts if one.era == request.era), None)
+        if pact is not None and pact.state is PactState.OPENING and federation.own.number in pact.voters:
+            await self._memory.relearn(pact)  # there are no votes yet, but only the others can say so
+        if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
+            return PactReadiness(obstacle="")
+        judge = self._unsent if pact.state is PactState.OPENING else self._unshown
+        obstacle = await judge(federation, pact, self._quorums.soon())
+        if pact.state is PactState.OPENING and not obstacle:
+            for holder in self._quorums.other_holders(pact):
+                await self._watermarks.advance(holder)
+        return PactReadiness(obstacle=obstacle)
+
+    async def _unsent(self, federation: Federation, pact: Pact, deadline: float) -> str:
+        view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
+        if row is None or view.shared_bucket(pact.bucket) != pact.identity:
+            return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
+        if what := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
+            return f"its settings of the bucket ask for {what}"
+        wanted = shard_config.wanted_share(view, federation, row)
+        for group in self._meta.holders(pact.bucket):
+            share = (await shard_config.shares_of(self._meta, group, bucket=row.name, deadline=deadline)).get(row.name)
+            if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):
+                return "it is still preparing the bucket for other regions"
+        behind = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
+        owed = sum(one.operations for one in behind if one.region in pact.holders)
+        if owed:
+            return f"it has {owed} changes to send, see `dwctl geo lag` there"
+        return await self._unequal(pact) if federation.own.number in pact.holders else ""
+
+    async def _unequal(self, pact: Pact) -> str:
+        """Compares trees, since books miss what a region has lost after it acknowledged it. That is sent again."""
+        clock, trees = self._clock, Trees(self._meta, self._clock)
+        for other in self._quorums.other_holders(pact):
+            found = BucketDiff(bucket=pact.bucket, region=other)
+            comparison = Comparison(
+                trees=trees, links=self._links, clock=clock, identity=pact.identity, mend=True, found=found
+            )
+            await comparison.run(0, pause_at=clock.monotonic() + COMPARE_SECONDS)
+            if found.here != found.there:
+                return f"its objects differ from those of {other.name}, see `dwctl geo consistency`"
+        await self._quorums.mark(pact, PactMark.FOUNDED)
+        return ""
+
+    async def _unshown(self, federation: Federation, pact: Pact, deadline: float) -> str:
+        for voter in bucket_config.voters(federation.charter, pact):
+            _, clear = await self._reading.catch_up(pact, voter, "", deadline=deadline)
+            if not clear:
+                return "it is still fetching writes"
+        return ""

@@ -1,0 +1,132 @@
+"""Counts and bounds the rows that voters keep for keys without an object.
+
+A quota bounds them too, or a user could fill the voters' disks without ever exceeding it.
+
+Hazard: the count follows the writes, so a bucket exceeds its limit by what is deleted during one pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.base.clock import Clock
+from dwd.base.errors import PermissionDenied
+from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.settings.declaration import Setting
+from dwd.base.settings.kinds import Whole
+from dwd.base.strong_buckets import Pact
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
+from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
+from dwd.meta.records import Records
+
+DEFAULT_ROWS = 10_000_000
+"""The lowest limit that a quota sets. Deleted keys add up over time, so a small quota would soon stop ordinary use."""
+DELETED_KEYS_MAX = Setting(
+    name="regions.strong_deleted_keys_max",
+    kind=Whole(least=0, most=10**10, unit="keys"),
+    default=0,
+    affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
+    "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
+    "each bucket's limit is the smallest object quota of the bucket and its owner, in this region or over all regions, "
+    f"but at least {DEFAULT_ROWS}. If those quotas limit only bytes, it is {DEFAULT_ROWS}. Without a quota "
+    f"nothing is refused, and the bucket is named from {DEFAULT_ROWS // 2} keys on.",
+)
+_REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Counted:
+    """The result of the last pass over the votes of a pact."""
+
+    rows: int = 0
+
+
+@dataclass(slots=True, kw_only=True)
+class _Pass:
+    """`positions` are those of the bucket's shards when it began."""
+
+    positions: dict[GroupId, int]
+    left: list[GroupId]
+    after: str = ""
+    rows: int = 0
+
+
+class UnusedVotes:
+    """The leader of control counts, and every node reads the result from its copy of control."""
+
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta = meta
+        self._counts = Records("strong-unused-votes", Counted, meta=meta, clock=clock)
+        self._passes: dict[int, _Pass] = {}
+
+    def refusal(self, pact: Pact) -> PermissionDenied | None:
+        """Returns the error for a new key, if the bucket has reached its limit."""
+        if not 0 < self._limit(pact) <= self._rows(pact):
+            return None
+        return PermissionDenied("meta.quota_exceeded", self._described(pact), hint=_REMEDY)
+
+    def warnings(self) -> Iterator[str]:
+        """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
+        for pact in self._pacts():
+            if 2 * self._rows(pact) >= (self._limit(pact) or DEFAULT_ROWS):
+                yield f"{self._described(pact)}: {_REMEDY}"
+
+    async def count(self, pact: Pact, deadline: float) -> None:
+        """Counts one page in each shard at most. A pass begins unless the shards are known to be unchanged."""
+        meta = self._meta
+        if meta.version(CONTROL_GROUP) < COUNT_VOTES_VERSION:
+            return
+        positions: dict[GroupId, int] = {group: meta.position(group) for group in meta.holders(pact.bucket)}
+        state = self._passes.get(pact.era)
+        if state is not None and not state.left and state.positions == positions and all(positions.values()):
+            await self._keep(pact, state.rows)
+            return
+        if state is None or not state.left or state.positions.keys() != positions.keys():
+            state = self._passes[pact.era] = _Pass(positions=positions, left=list(positions))
+        while state.left:
+            query = CountUnusedVotes(bucket=pact.bucket, era=pact.era, after=state.after)
+            page = await meta.read_nearby(state.left[0], query, deadline=deadline)
+            state.rows, state.after = state.rows + page.rows, page.last
+            if page.last:
+                return
+            del state.left[0]
+        await self._keep(pact, state.rows)
+
+    async def forget_ended(self) -> None:
+        """Removes the counts of pacts that have ended."""
+        pacts = self._pacts()
+        self._passes = {one.era: self._passes[one.era] for one in pacts if one.era in self._passes}
+        for name in {one.name for one in self._counts.known(self._meta.view)}.difference(map(_name, pacts)):
+            await self._counts.remove(name)
+
+    async def _keep(self, pact: Pact, rows: int) -> None:
+        if rows != self._rows(pact):
+            await self._counts.put(_name(pact), Counted(rows=rows))
+
+    def _rows(self, pact: Pact) -> int:
+        known = self._counts.known(self._meta.view, _name(pact))
+        return next((one.value.rows for one in known if one.name == _name(pact)), 0)
+
+    def _described(self, pact: Pact) -> str:
+        limit = f", and takes no new keys from {self._limit(pact)} on" if self._limit(pact) else ""
+        return f"the strong bucket {pact.bucket} remembers {self._rows(pact)} deleted keys{limit}"
+
+    def _limit(self, pact: Pact) -> int:
+        """Returns 0 for a bucket to which neither the setting nor a quota applies."""
+        view = self._meta.view
+        if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
+            return limit
+        holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
+        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]
+        if all(one == NO_QUOTA for one in quotas):
+            return 0
+        return max(DEFAULT_ROWS, min((one.objects for one in quotas if one.objects), default=0))
+
+    def _pacts(self) -> tuple[Pact, ...]:
+        return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts
+
+
+def _name(pact: Pact) -> str:
+    return f"{pact.era}-{pact.identity}"

@@ -1,0 +1,123 @@
+"""This region as a voter. Any node answers; its shards remember."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from dwd.base.errors import InvalidArgument, PermissionDenied
+from dwd.base.ids import GroupId
+from dwd.base.limits import COMMAND_BYTES_MAX
+from dwd.base.regions import Region
+from dwd.base.strong_buckets import Pact, changing
+from dwd.meta.client import MetaClient
+from dwd.meta.codec import encode_value
+from dwd.meta.core.shard.strong.commands import NEWS_MAX, VOTES_MAX, ClearNews, GetVote, NewsPage, VotesPage
+from dwd.meta.core.shard.strong.rows import KeyNews, KeyVote, NamedVote, PactMark
+from dwd.regions.strong.messages import (
+    AskMemory,
+    AskNews,
+    AskToEnact,
+    AskToRecount,
+    AskToVote,
+    AskVote,
+    AskVotes,
+    PactReadiness,
+    VoterReply,
+)
+from dwd.regions.strong.quorum_client import UNFOUNDED, QuorumClient
+from dwd.regions.strong.vote_recovery import VoteRecovery
+
+
+class Voter:
+    """Answers the holders of a pact, among them this region, and voters that relearn."""
+
+    def __init__(self, *, meta: MetaClient, quorums: QuorumClient, memory: VoteRecovery) -> None:
+        self._meta, self._quorums, self._memory = meta, quorums, memory
+
+    def serve(self) -> None:
+        """Begins to answer."""
+        self._quorums.serve(AskVote, self._tell)
+        self._quorums.serve(AskToVote, self._vote)
+        self._quorums.serve(AskToEnact, self._enact)
+        self._quorums.serve(AskNews, self._news)
+        self._quorums.serve(AskMemory, self._standing)
+        self._quorums.serve(AskToRecount, self._recount)
+        self._quorums.serve(AskVotes, self._votes)
+
+    async def _tell(self, asking: Region, request: AskVote) -> KeyVote:
+        await self._memory.require(self._admit(asking, request, request.query.bucket, request.query.era))
+        return await self._read(request.query)
+
+    async def _vote(self, asking: Region, request: AskToVote) -> VoterReply:
+        command = request.command
+        await self._memory.require(self._admit(asking, request, command.bucket, command.era))
+        receipt = await self._meta.keyed(command, deadline=self._quorums.soon())
+        if command.decree is not None or not receipt.existed:
+            return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.count))
+        vote = await self._read(GetVote(bucket=command.bucket, key=command.key, era=command.era))
+        return VoterReply(granted=vote.accepted < vote.promised == command.ballot, vote=vote)
+
+    async def _enact(self, asking: Region, request: AskToEnact) -> VoterReply:
+        pact = self._admit(asking, request, request.command.bucket, request.command.era)
+        if self._quorums.federation().own.number in pact.holders:  # a write without a vote would pass for a later one
+            await self._quorums.require_founded(pact)
+        return VoterReply(granted=(await self._meta.keyed(request.command, deadline=self._quorums.soon())).existed)
+
+    async def _news(self, asking: Region, request: AskNews) -> NewsPage:
+        query, deadline = request.query, self._quorums.soon()
+        await self._memory.require(self._admit(asking, request, query.bucket, query.era))
+        for group, shown in by_shard(self._meta, query.bucket, request.shown).items():
+            command = ClearNews(bucket=query.bucket, era=query.era, region=asking.number, news=tuple(shown))
+            await self._meta.shard(group, command, deadline=deadline)
+        news: list[KeyNews] = []
+        for group in self._meta.holders(query.bucket):
+            news += (await self._meta.read_group(group, query, deadline=deadline)).news
+        return NewsPage(news=first_page(news))
+
+    async def _standing(self, asking: Region, request: AskMemory) -> PactReadiness:
+        pact = self._admit(asking, request, request.bucket, request.era, witnesses=not request.without)
+        self._memory.excuse(pact, request.without)
+        if self._quorums.federation().own.number in pact.holders and not await self._quorums.is_founded(pact):
+            return PactReadiness(obstacle=UNFOUNDED)
+        return PactReadiness(obstacle=await self._memory.obstacle(pact))
+
+    async def _recount(self, asking: Region, request: AskToRecount) -> VoterReply:
+        pact = self._admit(asking, request, request.bucket, request.era, witnesses=True)
+        await self._quorums.mark(pact, PactMark.RECOUNT)
+        return VoterReply(granted=True)
+
+    async def _votes(self, asking: Region, request: AskVotes) -> VotesPage:
+        query, deadline = request.query, self._quorums.soon()
+        self._admit(asking, request, query.bucket, query.era, witnesses=True)
+        votes: list[NamedVote] = []
+        for group in self._meta.holders(query.bucket):
+            votes += (await self._meta.read_group(group, query, deadline=deadline)).votes
+        return VotesPage(votes=tuple(sorted(votes, key=lambda one: one.key)[:VOTES_MAX]))
+
+    async def _read(self, query: GetVote) -> KeyVote:
+        return await self._meta.read_key(query.bucket, query.key, query, deadline=self._quorums.soon())
+
+    def _admit(self, asking: Region, request: object, bucket: str, era: int, *, witnesses: bool = False) -> Pact:
+        pact = next((one for one in self._quorums.federation().charter.pacts if one.era == era), None)
+        if pact is None:
+            raise changing(bucket)
+        if asking.number not in (pact.voters if witnesses else pact.holders):
+            raise PermissionDenied("federation.witness", "only regions that hold a bucket have a say over its objects")
+        if len(encode_value(request)) > COMMAND_BYTES_MAX // 2:
+            raise InvalidArgument("geo.malformed", "the request is too large for a voter")
+        return pact
+
+
+def by_shard(meta: MetaClient, bucket: str, news: Iterable[KeyNews]) -> dict[GroupId, list[KeyNews]]:
+    """Returns the news that each shard of this region is concerned with."""
+    found: defaultdict[GroupId, list[KeyNews]] = defaultdict(list)
+    for one in news:
+        found[meta.view.group_of(bucket, one.key)].append(one)
+    return found
+
+
+def first_page(news: Iterable[KeyNews]) -> tuple[KeyNews, ...]:
+    """Returns several pages that begin at the same key as one, with the highest ballot of each key."""
+    highest = {one.key: one for one in sorted(news, key=lambda one: (one.key, one.ballot))}
+    return tuple(highest.values())[:NEWS_MAX]

@@ -1,0 +1,157 @@
+"""Writes to a strong bucket: stores a draft here, copies its bytes to a second region, then runs the vote.
+
+Invariant: a draft is proposed only once its bytes are safe. So whoever finds the accepted value can finish the write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from contextlib import suppress
+from dataclasses import replace
+
+from dwd.base.crdt.register import NO_DOT
+from dwd.base.errors import DwError, InvariantViolation, OutcomeUnknown
+from dwd.base.ids import Stamp
+from dwd.base.strong_buckets import Pact, PactState, changing, not_offered
+from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_dot, is_draft
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.idempotency import Once, answered_before, receipt_of
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, Precondition
+from dwd.meta.core.shard.put import Draftable
+from dwd.meta.core.shard.strong.commands import DropDraft
+from dwd.meta.core.shard.strong.rows import Fate
+from dwd.meta.core.shard.version_commands import DeleteVersion
+from dwd.objects.origins import origin_for
+from dwd.objects.regions_port import DRAFTED_FIELD, Change
+from dwd.regions.strong.core import decrees
+from dwd.regions.strong.core.decrees import Motion
+from dwd.regions.strong.payload_transfer import PayloadTransfer
+from dwd.regions.strong.proposer import Proposer, contended
+from dwd.regions.strong.unused_votes import UnusedVotes
+
+
+class StrongWriter:
+    """Implements `StrongWrites`."""
+
+    def __init__(self, *, meta: MetaClient, proposer: Proposer, payloads: PayloadTransfer, unused: UnusedVotes) -> None:
+        self._meta, self._proposer, self._payloads = meta, proposer, payloads
+        self._unused = unused
+
+    async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
+        if pact.state is not PactState.ACTIVE:
+            raise changing(row.name)
+        if row.versioning is not Versioning.OFF:
+            raise not_offered(row.name, "versioning")
+        command, seen = await self._draftable(pact, change, deadline)
+        key, condition = command.key, command.precondition
+        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.refusal(pact)):
+            footing = await self._proposer.footing(pact, key, deadline=deadline)
+            if not footing.promised and footing.shown.etag is None:
+                raise full
+        if once is not None:  # what is remembered is a draft, which means nothing outside of its pact
+            once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
+        try:
+            drafting = replace(command, era=pact.era, precondition=decrees.ANY)
+            receipt = await self._meta.keyed(drafting, once=once, origin=origin_for(self._meta, row), deadline=deadline)
+        except DwError as error:
+            if earlier := receipt_of(error):
+                existed = await self.resume(pact, row, key, earlier.count, condition, deadline=deadline)
+                raise answered_before(replace(earlier, existed=existed, count=CURRENT)) from None
+            raise
+        if not is_draft(receipt.count):
+            return receipt  # an upload that was completed long ago
+        motion = Motion(draft=draft_dot(receipt.count), condition=condition, seen=seen)
+        resumable = once is not None or isinstance(command, CompleteUpload)
+        try:
+            existed = await self._move(pact, row, key, motion, resumable=resumable, deadline=deadline)
+        except DwError as error:
+            error.fields[DRAFTED_FIELD] = True
+            raise
+        return replace(receipt, existed=existed, count=CURRENT)
+
+    async def resume(
+        self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
+    ) -> bool:
+        if pact.state is not PactState.ACTIVE:
+            raise changing(row.name)
+        motion = Motion(draft=draft_dot(name), condition=condition)
+        return await self._move(pact, row, key, motion, resumable=True, deadline=deadline)
+
+    async def _draftable(self, pact: Pact, change: Change, deadline: float) -> tuple[Draftable, Stamp]:
+        """Returns the command that makes the draft, and the dot that the key must still have."""
+        if isinstance(change, CompleteUpload) and change.precondition != decrees.ANY:
+            # A draft uses the upload up. It stays where its condition plainly fails.
+            before = (await self._proposer.footing(pact, change.key, deadline=deadline)).shown
+            chosen = await self._proposer.current(pact, change.key, deadline=deadline)
+            motion = Motion(draft=NO_DOT, condition=change.precondition)
+            _require_done(decrees.judge(before if chosen is None else chosen.decree, motion))
+        if isinstance(change, Draftable):
+            return change, NO_DOT
+        deletion = DeleteObject(bucket=change.bucket, key=change.key, bucket_epoch=change.bucket_epoch)
+        if isinstance(change, DeleteSeen):
+            footing = await self._proposer.footing(pact, change.key, deadline=deadline)
+            if footing.changed != change.seen:
+                _require_done(Fate.NOT_AS_SEEN)
+            return deletion, footing.shown.dot
+        if not isinstance(change, DeleteVersion):
+            raise not_offered(change.bucket, "editing the tags or the access list of an object; write it anew")
+        if change.version != NULL_VERSION:
+            raise not_offered(change.bucket, "versioning")
+        return deletion, NO_DOT
+
+    async def _move(
+        self, pact: Pact, row: BucketRow, key: str, motion: Motion, *, resumable: bool, deadline: float
+    ) -> bool:
+        """Returns whether an object existed before. Other requests may be proposing a `resumable` draft too."""
+        moved = asyncio.Event()
+        try:
+            fate = await self._fate(pact, row, key, motion, moved, resumable=resumable, deadline=deadline)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            if resumable or moved.is_set():
+                message = f"the write may or may not take effect: {error.message}"
+                raise OutcomeUnknown("geo.quorum_incomplete", message, hint="send it again, or read the key") from error
+            await self._drop(row, key, motion.draft, deadline)
+            raise
+        _require_done(fate)
+        return fate is Fate.DONE_ON_OBJECT
+
+    async def _fate(
+        self,
+        pact: Pact,
+        row: BucketRow,
+        key: str,
+        motion: Motion,
+        moved: asyncio.Event,
+        *,
+        resumable: bool,
+        deadline: float,
+    ) -> Fate:
+        footing = await self._proposer.footing(pact, key, motion.draft, deadline=deadline)
+        motion = replace(motion, etag=footing.draft_etag, withdrawn=not footing.has_draft)
+        is_read = not (resumable or footing.promised or decrees.changes(footing.shown, motion))
+        if is_read and await self._proposer.current(pact, key, deadline=deadline) is None:
+            await self._drop(row, key, motion.draft, deadline)  # a vote would leave a row in every voter
+            return decrees.judge(footing.shown, motion)
+        if motion.etag is not None:
+            await self._payloads.secure(pact, row, key, motion.draft, deadline=deadline)
+        chosen = await self._proposer.decide(pact, key, motion, moved=moved.set, deadline=deadline)
+        with suppress(DwError):  # it holds all the same, and the next read shows it
+            await self._meta.keyed(chosen, deadline=deadline)
+        fate = chosen.decree.fate_of(motion.draft)
+        if fate is None:
+            raise contended()
+        return fate
+
+    async def _drop(self, row: BucketRow, key: str, draft: Stamp, deadline: float) -> None:
+        with suppress(DwError):  # else the keeper withdraws it
+            await self._meta.keyed(DropDraft(bucket=row.name, key=key, draft=draft), deadline=deadline)
+
+
+def _require_done(fate: Fate) -> None:
+    if (error := decrees.refusal(fate)) is not None:
+        raise error

@@ -1,0 +1,153 @@
+"""The value types of settings: sizes, addresses and names. Each is parsed and validated once, on input."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from dataclasses import dataclass
+from enum import Enum
+from typing import Annotated, Any, Self, get_args
+
+from pydantic import AfterValidator, BaseModel, BeforeValidator, GetCoreSchemaHandler, ValidationInfo
+from pydantic_core import CoreSchema, PydanticCustomError, core_schema
+
+from dwd.base.choices import spelled_as
+from dwd.base.errors import InvalidArgument
+from dwd.base.numbers import parse_number
+from dwd.base.quantities import in_unit, parse_bytes, parse_rate
+from dwd.base.validation.names import LABEL, NAME
+from dwd.base.validation.rules import Rule
+
+PORT_MAX = 65_535
+
+_HOST = re.compile(
+    r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Address:
+    """`host:port`; IPv6 hosts stand in brackets: "[::1]:7400"."""
+
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether it stands for all addresses of this machine, so that nobody can be told to call it."""
+        try:
+            return ipaddress.ip_address(self.host).is_unspecified
+        except ValueError:
+            return False
+
+    @property
+    def is_loopback(self) -> bool:
+        try:
+            return ipaddress.ip_address(self.host).is_loopback
+        except ValueError:
+            return self.host == "localhost"
+
+    def collides_with(self, other: Address) -> bool:
+        """Returns whether only one of the two can be listened on. The port 0 stands for any that is free."""
+        return self.port == other.port != 0 and (self.host == other.host or self.is_wildcard or other.is_wildcard)
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Raises ValueError, with what is wrong."""
+        host, colon, port = text.strip().rpartition(":")
+        if not colon or not host:
+            raise ValueError("must be host:port")
+        number = parse_number(port)
+        if number is None or number > PORT_MAX:
+            raise ValueError("the port must be a number from 0 to 65535")
+        if host.startswith("[") and host.endswith("]"):
+            host = str(ipaddress.IPv6Address(host[1:-1]))
+        elif ":" in host:
+            raise ValueError('an IPv6 address stands in brackets: "[::1]:7400"')
+        elif _HOST.fullmatch(host) is None:
+            raise ValueError("the host is neither a name nor an IP address")
+        return cls(host=host, port=number)
+
+    @classmethod
+    def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
+        return core_schema.no_info_plain_validator_function(
+            cls._validate, serialization=core_schema.to_string_ser_schema()
+        )
+
+    @classmethod
+    def _validate(cls, value: object) -> Self:
+        if isinstance(value, cls):
+            return value
+        if not isinstance(value, str):
+            raise ValueError("must be a string like 127.0.0.1:7400")  # noqa: TRY004 - pydantic collects ValueError
+        return cls.parse(value)
+
+
+def typed_value(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
+    """Reads a text as its key's type wants: a boolean, a choice, or a number in the unit that the key's name has."""
+    if not isinstance(value, str):
+        return value
+    name = info.field_name or ""
+    annotation = cls.model_fields[name].annotation
+    for kind in (annotation, *get_args(annotation)):
+        if kind is bool:
+            return spelled_as(value, ("true", "false"))
+        if isinstance(kind, type) and issubclass(kind, Enum):
+            return spelled_as(value, (one.value for one in kind))
+        if kind in (int, float):
+            try:
+                return str(parse_rate(value)) if name.endswith("bytes_per_second") else in_unit(value, _unit_of(name))
+            except InvalidArgument as error:
+                raise ValueError(f"{error.message}, {error.hint}") from error
+    return value
+
+
+def _unit_of(key: str) -> str:
+    return "" if "_per_" in key else key.removesuffix("_max").rpartition("_")[2]
+
+
+def _size(value: object) -> object:
+    if isinstance(value, str):
+        try:
+            return parse_bytes(value)
+        except InvalidArgument as error:
+            raise ValueError(f"{error.message}, {error.hint}") from error
+    return value
+
+
+@dataclass(frozen=True, slots=True)
+class TextRules:
+    """Annotates a string with the rules that it must satisfy."""
+
+    rules: tuple[Rule, ...]
+
+    def __get_pydantic_core_schema__(self, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
+        return core_schema.no_info_after_validator_function(self._check, handler(source))
+
+    def _check(self, value: str) -> str:
+        for rule in self.rules:
+            if not rule.holds(value):
+                raise PydanticCustomError(rule.name, "must have {allowed}", {"allowed": rule.allowed})
+        return value
+
+
+Size = Annotated[int, BeforeValidator(_size)]
+"""Bytes: 4096 or "64MiB"."""
+Name = Annotated[str, TextRules(NAME)]
+"""A name that stands in metric labels, certificates and tables: lower case, short, no spaces."""
+Label = Annotated[str, TextRules(LABEL)]
+"""What people may call a thing as they like; empty: nothing."""
+
+
+def _proxy(value: str) -> str:
+    region, _, address = value.partition("=")
+    if not region or not address:
+        raise ValueError("must be REGION=HOST:PORT")
+    return f"{region}={Address.parse(address)}"
+
+
+RegionProxy = Annotated[str, AfterValidator(_proxy)]
+"""Where a region is dialled: REGION=HOST:PORT."""

@@ -1,0 +1,84 @@
+"""Bounds a label whose values clients choose: the busiest keep their names, and the rest are counted as "other".
+
+Invariants:
+* at most NAMED_MAX values have series, and at most CANDIDATES_MAX are remembered;
+* no series ever falls. That of a value which loses its name ends, and cannot begin again for ABSENT_SECONDS.
+
+Source: Misra and Gries, "Finding repeated elements" (1982), with the decrements done in batches.
+"""
+
+from __future__ import annotations
+
+from heapq import nlargest
+from statistics import median_high
+
+from dwd.runtime.observability import metrics
+
+OTHER = "other"
+NAMED_MAX = 100
+CANDIDATES_MAX = 2_000
+REVIEW_SECONDS = 60.0
+"""Names change hands this often, and all weights are halved."""
+CHANGES_MAX = 20
+"""Each change begins new series in every store of metrics, so one review makes no more."""
+ABSENT_SECONDS = 300.0
+"""Prometheus takes a series for ended after this long."""
+LEAD_FACTOR, LEAD_REQUESTS = 1.25, 2.0
+"""A challenger needs this lead, so that values of like weight do not take turns."""
+
+
+class Busiest:
+    """Chooses the values of the label `name` in all counters and histograms. Owned by one event loop."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self._named: dict[str, float] = {}
+        self._candidates: dict[str, float] = {}
+        self._absent_until: dict[str, float] = {}
+        self._review_at: float | None = None
+
+    def label(self, value: str, requests: float = 1) -> str:
+        """Counts requests for the value, and returns the label to record them under.
+
+        With no requests it only looks: use that for values which a stranger may have made up.
+        """
+        if value in self._named:
+            self._named[value] += requests
+            return value
+        if not requests or value == OTHER:
+            return OTHER
+        if len(self._named) < NAMED_MAX:
+            self._named[value] = requests
+            return value
+        if value not in self._candidates and len(self._candidates) >= CANDIDATES_MAX:
+            middle = median_high(self._candidates.values())
+            self._candidates = {one: weight - middle for one, weight in self._candidates.items() if weight > middle}
+        self._candidates[value] = self._candidates.get(value, 0) + requests
+        return OTHER
+
+    def knows(self, value: str) -> bool:
+        """Returns whether requests were counted for the value, and are still remembered."""
+        return value in self._named or value in self._candidates
+
+    def review(self, now: float) -> None:
+        """Gives the names of the idlest to busier values, if a review is due at this monotonic time."""
+        if self._review_at is not None and now < self._review_at:
+            return
+        self._review_at = now + REVIEW_SECONDS
+        self._absent_until = {value: until for value, until in self._absent_until.items() if until > now}
+        named, candidates = self._named, self._candidates
+        challengers = nlargest(CHANGES_MAX, candidates.keys() - self._absent_until.keys(), key=candidates.__getitem__)
+        losers = set()
+        for challenger, idlest in zip(challengers, sorted(named, key=named.__getitem__), strict=False):
+            if candidates[challenger] > LEAD_FACTOR * named[idlest] + LEAD_REQUESTS:
+                named[challenger], candidates[idlest] = candidates.pop(challenger), named.pop(idlest)
+                losers.add(idlest)
+        self._named = {value: weight / 2 for value, weight in named.items()}
+        self._candidates = {value: weight / 2 for value, weight in candidates.items()}
+        self._absent_until.update(dict.fromkeys(losers, now + ABSENT_SECONDS))
+        for instrument in metrics.instruments() if losers else ():
+            if isinstance(instrument, metrics.Cumulative) and self.name in instrument.labels:
+                instrument.forget(self.name, losers)
+
+
+BUCKETS = Busiest("bucket")

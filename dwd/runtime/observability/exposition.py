@@ -1,0 +1,108 @@
+"""Writes all metrics as the text that Prometheus scrapes, a bounded piece at a time.
+
+Source: Prometheus, "Exposition formats" (text 0.0.4), and the OpenMetrics specification 1.0.0.
+"""
+
+from __future__ import annotations
+
+import math
+import zlib
+from collections.abc import Iterable, Iterator
+from enum import Enum
+from functools import lru_cache
+from itertools import accumulate, chain, islice
+
+from dwd.base.work import Work
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.busiest import BUCKETS
+from dwd.runtime.observability.metrics import Counter, Exemplar, Gauge, Histogram, Instrument, Key
+from dwd.runtime.observability.prometheus_names import UNIT_WORDS, family_name, prometheus_name
+
+PIECE_LINES = 1_000
+_GZIP_LEVEL, _GZIP_WINDOW = 1, 16 + zlib.MAX_WBITS
+_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
+
+
+class Form(Enum):
+    """The values are media types."""
+
+    PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
+    OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
+
+
+def render(
+    form: Form = Form.PROMETHEUS, *, gzip: bool = False, by_bucket: bool = True, also: Iterable[Instrument] = ()
+) -> Work[list[bytes]]:
+    """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars.
+
+    Without `by_bucket`, the metrics that name buckets are left out. `also` are instruments that are not declared.
+    """
+    shown = (one for one in metrics.instruments() if by_bucket or BUCKETS.name not in one.labels)
+    lines = chain.from_iterable(_family(instrument, form) for instrument in chain(shown, also))
+    if form is Form.OPENMETRICS:
+        lines = chain(lines, ["# EOF\n"])
+    packer = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WINDOW) if gzip else None
+    pieces = []
+    while piece := "".join(islice(lines, PIECE_LINES)).encode(errors="replace"):
+        pieces.append(packer.compress(piece) if packer else piece)
+        yield
+    return [piece for piece in (*pieces, packer.flush() if packer else b"") if piece]
+
+
+def _family(instrument: Instrument, form: Form) -> Iterator[str]:
+    """Yields nothing for a metric without series."""
+    name = prometheus_name(instrument)
+    match instrument:
+        case Histogram():
+            kind, lines = "histogram", _distributions(name, instrument, exemplars=form is Form.OPENMETRICS)
+        case Counter():
+            kind, lines = "counter", _numbers(name, instrument.values())
+        case Gauge():
+            kind, lines = "gauge", _numbers(name, {key: value for value, key in instrument.readings()})
+        case _:
+            return
+    if (first := next(lines, None)) is None:
+        return
+    if form is Form.OPENMETRICS:
+        name = family_name(instrument.name, instrument.unit)
+        yield f"# HELP {name} {instrument.description.translate(_ESCAPES)}\n# TYPE {name} {kind}\n"
+        if instrument.unit in UNIT_WORDS:
+            yield f"# UNIT {name} {UNIT_WORDS[instrument.unit]}\n"
+    else:
+        meaning = instrument.description.replace("\\", r"\\").replace("\n", r"\n")
+        yield f"# HELP {name} {meaning}\n# TYPE {name} {kind}\n"
+    yield first
+    yield from lines
+
+
+def _numbers(name: str, values: dict[Key, float]) -> Iterator[str]:
+    return (f"{name}{_braces(key)} {_number(value)}\n" for key, value in values.items())
+
+
+def _distributions(name: str, histogram: Histogram, *, exemplars: bool) -> Iterator[str]:
+    bounds = [_number(bound) for bound in (*histogram.bounds, math.inf)]
+    for key, shape in histogram.values().items():
+        labels = _braces(key)
+        opening = f"{name}_bucket{labels[:-1]}," if labels else f"{name}_bucket{{"
+        examples = {bucket: _exemplar(one) for bucket, one in shape.exemplars.items()} if exemplars else {}
+        for bucket, count in enumerate(accumulate(shape.counts)):
+            yield f'{opening}le="{bounds[bucket]}"}} {count}{examples.get(bucket, "")}\n'
+        yield f"{name}_count{labels} {shape.count}\n"
+        yield f"{name}_sum{labels} {_number(shape.total)}\n"
+
+
+def _exemplar(one: Exemplar) -> str:
+    trace = f',trace_id="{one.trace_id}"' if one.trace_id else ""
+    return f' # {{request_id="{one.request_id}"{trace}}} {_number(one.value)} {one.unix_ms / 1000:.3f}'
+
+
+@lru_cache(maxsize=16_384)
+def _braces(key: Key) -> str:
+    pairs = ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in key)
+    return f"{{{pairs}}}" if pairs else ""
+
+
+def _number(value: float) -> str:
+    if math.isfinite(value):
+        return repr(float(value))
+    return "NaN" if math.isnan(value) else "+Inf" if value > 0 else "-Inf"

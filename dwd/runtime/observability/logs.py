@@ -1,0 +1,268 @@
+"""Logs: one event a line on stderr, JSON when a machine reads it and coloured text on a terminal.
+
+Shells call `structlog.get_logger("dwd.<package>")` and log events with fields: `log.info("elected", group=1, term=4)`.
+`node` always is this node, by its configured name: another node is `peer=hex_id(node)`, or is called by its role.
+Context that many lines share (request_id, group, term) is bound with `structlog.contextvars.bound_contextvars`.
+Lines of libraries that use the standard library's logging come out in the same form.
+
+Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
+local variables of a traceback. Card numbers in any text are masked.
+
+Lines of one logger and event share a budget (`log_budget`), so an event is a constant text. The level debug has none.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import sys
+import time
+from collections import UserString
+from collections.abc import Mapping, MutableMapping
+from enum import Enum
+from threading import Lock
+from typing import Any, TextIO
+
+import structlog
+from structlog.tracebacks import ExceptionDictTransformer
+from structlog.typing import EventDict, Processor, WrappedLogger
+
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.clock import Clock
+from dwd.base.escaping import visible, visible_lines
+from dwd.base.redaction import REDACTED, SECRET_NAME
+from dwd.runtime.observability import metrics, recent_lines
+from dwd.runtime.observability.log_budget import LogBudget
+from dwd.runtime.observability.metrics import Audience
+
+UNLIMITED = "_unlimited"
+"""A line with this field set is outside the budget. It is for lines of which an operator has asked for all."""
+REDACT_DEPTH_MAX = 6
+"""Nested deeper than this a value is replaced as a whole."""
+
+_SECRET = re.compile(rf"(^|[_\-.]){SECRET_NAME}$", re.IGNORECASE)
+_STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
+_DROPPED = metrics.counter(
+    "dwd.logs.dropped", "Log lines that could not be written", "{line}", needed_by=Audience.ON_CALL
+)
+_LEFT_OUT = metrics.counter(
+    "dwd.logs.suppressed",
+    "Log lines that were left out because their kind was too frequent",
+    "{line}",
+    needed_by=Audience.ON_CALL,
+)
+
+
+class Level(Enum):
+    DEBUG = "debug"
+    INFO = "info"
+    WARNING = "warning"
+    ERROR = "error"
+
+    @property
+    def number(self) -> int:
+        return logging.getLevelNamesMapping()[self.name]
+
+
+def configure(
+    *,
+    level: Level = Level.INFO,
+    node: str = "",
+    stream: TextIO | None = None,
+    as_json: bool | None = None,
+    clock: Clock | None = None,
+) -> None:
+    """Set up logging for the process, once, before anything is logged. `node` stands in every line unless empty;
+    `as_json` None: JSON unless the stream is a terminal.
+    """
+    target = stream if stream is not None else sys.stderr
+    terminal = target.isatty()
+    render = _json() if as_json or (as_json is None and not terminal) else _console(colors=terminal)
+    shared: list[Processor] = [
+        structlog.contextvars.merge_contextvars,
+        structlog.processors.add_log_level,
+        structlog.processors.TimeStamper(fmt="iso", utc=True),
+        *([_stamp_node(node)] if node else []),
+        redact,
+    ]
+    budget = LogBudget(clock.monotonic if clock else time.monotonic)  # noqa: TID251 - SystemClock is a layer above
+    structlog.configure(
+        processors=[_within(budget, [*shared[:2], _name, *shared[2:], *render])],
+        wrapper_class=structlog.make_filtering_bound_logger(level.number),
+        logger_factory=lambda *arguments: _Line(target, str(arguments[0]) if arguments else "dwd"),
+        cache_logger_on_first_use=True,
+    )
+    _adopt_standard_logging(target, budget, shared, render, max(level.number, logging.WARNING))
+
+
+def rendered(event: str, **fields: object) -> str:
+    """Returns the line that this process would write for an event, and writes nothing."""
+    line: Any = {"event": event, **fields}
+    for processor in structlog.get_config()["processors"]:
+        line = processor(None, "debug", line)
+    return str(line)
+
+
+def _within(budget: LogBudget, processors: list[Processor]) -> Processor:
+    def render(logger: WrappedLogger, method: str, line: Any) -> str:
+        for processor in processors:
+            line = processor(logger, method, line)
+        return str(line)
+
+    def limited(logger: WrappedLogger, method: str, event: EventDict) -> str:
+        if event.pop(UNLIMITED, False) or method == "debug":
+            return render(logger, method, event)
+        kind = (logger.name, str(event.get("event")))
+        if (left_out := budget.admit(kind)) is None:
+            _LEFT_OUT.add()
+            raise structlog.DropEvent
+        line = render(logger, method, {**event, "left_out": left_out} if left_out else event)
+        budget.charge(kind, len(line))
+        return line
+
+    return limited
+
+
+def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    """Replace the values of secret-bearing keys."""
+    for key, value in event.items():
+        event[key] = _redacted(key, value, 0)
+    return event
+
+
+def _redacted(key: object, value: object, depth: int) -> object:
+    if isinstance(key, str) and _SECRET.search(key) is not None:
+        return REDACTED
+    if isinstance(value, Mapping | list | tuple) and depth >= REDACT_DEPTH_MAX:
+        return REDACTED
+    if isinstance(value, Mapping):
+        return {name: _redacted(name, inner, depth + 1) for name, inner in value.items()}
+    if isinstance(value, list | tuple):
+        return [_redacted("", inner, depth + 1) for inner in value]
+    return value
+
+
+class _Line:
+    """Writes finished lines. A full disk or a closed pipe loses lines and counts them, and never stops the daemon."""
+
+    def __init__(self, stream: TextIO, name: str) -> None:
+        self.name = name
+        self._stream = stream
+
+    def msg(self, line: str) -> None:
+        recent_lines.ALL.add(line)
+        try:
+            with _writing:
+                self._stream.write(line + "\n")
+                self._stream.flush()
+        except (OSError, ValueError):
+            _DROPPED.add()
+
+    def warning(self, line: str) -> None:
+        recent_lines.WARNINGS.add(line)
+        self.msg(line)
+
+    debug = info = msg
+    error = critical = warning
+
+
+_writing = Lock()
+
+
+class _StandardLines(logging.Handler):
+    """The standard library's records, written like ours."""
+
+    def __init__(self, line: _Line, budget: LogBudget) -> None:
+        super().__init__()
+        self._line, self._budget = line, budget
+
+    def emit(self, record: logging.LogRecord) -> None:
+        kind = (record.pathname, record.lineno)  # libraries put values into their messages
+        if (left_out := self._budget.admit(kind)) is None:
+            _LEFT_OUT.add()
+            return
+        if left_out:
+            record.left_out = left_out
+        try:
+            line = self.format(record)
+            self._budget.charge(kind, len(line))
+            self._line.warning(line)
+        except Exception:  # noqa: BLE001 - a library's malformed log call must not reach the code that made it
+            _DROPPED.add()
+
+
+def _adopt_standard_logging(
+    target: TextIO, budget: LogBudget, shared: list[Processor], render: list[Processor], level: int
+) -> None:
+    handler = _StandardLines(_Line(target, "root"), budget)
+    handler.setFormatter(
+        structlog.stdlib.ProcessorFormatter(
+            foreign_pre_chain=[structlog.stdlib.add_logger_name, structlog.stdlib.ExtraAdder(["left_out"]), *shared],
+            processors=[structlog.stdlib.ProcessorFormatter.remove_processors_meta, *render],
+        )
+    )
+    root = logging.getLogger()
+    root.handlers[:] = [handler]
+    root.setLevel(level)
+    logging.captureWarnings(capture=True)
+
+
+def _name(logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    event["logger"] = getattr(logger, "name", "dwd")
+    return event
+
+
+def _stamp_node(node: str) -> Processor:
+    def stamp(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+        event["node"] = node
+        return event
+
+    return stamp
+
+
+def _json() -> list[Processor]:
+    exceptions = structlog.processors.ExceptionRenderer(ExceptionDictTransformer(show_locals=False))
+    return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps), _mask_json]
+
+
+def _console(*, colors: bool) -> list[Processor]:
+    renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
+    return [structlog.processors.format_exc_info, _escape, renderer, _mask]
+
+
+def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
+    """The renderer writes a value that is no text by its `repr`, so a field is escaped only once.
+
+    Card numbers are masked first, because the digits of an escape would disguise one that follows it.
+    """
+    for name, value in event.items():
+        if isinstance(value, str) and not value.isprintable():
+            text = mask_card_numbers(value)
+            if name in {"exception", "stack"}:
+                event[name] = visible_lines(text)
+            else:
+                event[name] = visible(text) if name == "event" else UserString(text)
+    return event
+
+
+def _mask(_logger: WrappedLogger, _method: str, line: Any) -> str:
+    return mask_card_numbers(line)
+
+
+def _mask_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
+    """Masks inside strings only: a number with stars in it would be no JSON."""
+    masked = mask_card_numbers(line)
+    return masked if masked == line else _STRING.sub(_mask_string, line)
+
+
+def _mask_string(found: re.Match[str]) -> str:
+    return json.dumps(mask_card_numbers(json.loads(found[0])))
+
+
+def _dumps(event: MutableMapping[str, Any], **_options: object) -> str:
+    return json.dumps(event, default=_plain, separators=(",", ":"))
+
+
+def _plain(value: object) -> str:
+    return value.hex() if isinstance(value, bytes | bytearray) else str(value)

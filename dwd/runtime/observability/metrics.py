@@ -1,0 +1,341 @@
+"""Metric definitions: counters, histograms and gauges, declared at module level beside the code that feeds them.
+
+Recording costs well under a microsecond (a dict look-up and an addition, with no lock), where the instruments of the
+OpenTelemetry SDK cost above ten: a PUT crosses dozens of them. So values are kept here in OpenTelemetry's terms.
+`dwd.runtime.observability.exposition` and `dwd.runtime.observability.otlp` hand them out.
+
+Invariants:
+* counters and histograms are cumulative since the process started, and never lose an addition between threads;
+* a metric holds at most `LABEL_SETS_MAX` label sets; what comes after falls into `{overflow="true"}`.
+
+Hazard: additions take no lock. CPython changes threads only at a call or a jump backwards, and `+=` on a number in a
+slot or a list has neither. An interpreter without the GIL would lose some.
+"""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import lru_cache
+from itertools import islice, pairwise
+from threading import Lock
+from typing import Generic, NamedTuple, TypeVar
+
+import structlog
+
+from dwd.base.errors import InvariantViolation
+
+LABEL_SETS_MAX = 1_000
+READINGS_MAX = 5_000
+"""A gauge's callback may give this many label sets. The rest is left out, with a warning."""
+OVERFLOW: tuple[tuple[str, str], ...] = (("overflow", "true"),)
+
+SECONDS_BOUNDS = (
+    0.000_25,
+    0.000_5,
+    0.001,
+    0.002_5,
+    0.005,
+    0.01,
+    0.025,
+    0.05,
+    0.1,
+    0.25,
+    0.5,
+    1.0,
+    2.5,
+    5.0,
+    10.0,
+    30.0,
+    60.0,
+)
+BYTES_BOUNDS = tuple(float(4**power) for power in range(5, 17))
+COUNT_BOUNDS = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 4096.0, 16384.0)
+
+Label = str | int
+Key = tuple[tuple[str, Label], ...]
+Reading = float | Iterable[tuple[float, Mapping[str, Label]]]
+"""What a gauge's callback returns: one value, or one per label set."""
+
+_log = structlog.get_logger("dwd.observability")
+_NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
+
+
+class Audience(Enum):
+    """Who needs a metric."""
+
+    ON_CALL = "on call"
+    """Whoever is woken up: is something wrong, and where?"""
+    PLANNERS = "planners"
+    """Whoever buys disks, nodes and links."""
+    OWNERS = "owners"
+    """Whoever owns an application and its buckets."""
+    AUDITORS = "auditors"
+    """Whoever answers for security and compliance."""
+    DEVELOPERS = "developers"
+    """Whoever changes or tunes dwd."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Declaration:
+    """What a metric means. `unit` is in UCUM: "s", "By", "1" or "{thing}"."""
+
+    name: str
+    description: str
+    unit: str
+    labels: tuple[str, ...]
+    needed_by: Audience | None
+
+
+class Exemplar(NamedTuple):
+    """One request that a histogram has counted. `trace_id` is empty unless its trace was kept."""
+
+    value: float
+    unix_ms: int
+    request_id: str
+    trace_id: str
+
+
+@dataclass(slots=True)
+class Distribution:
+    """What a histogram knows of one label set. `counts` has one more element than the bounds."""
+
+    counts: list[int]
+    total: float = 0.0
+    exemplars: dict[int, Exemplar] = field(default_factory=dict)
+    """The newest one of each bucket, by its index in `counts`."""
+
+    @property
+    def count(self) -> int:
+        return sum(self.counts)
+
+
+@dataclass(slots=True)
+class _Sum:
+    total: float = 0
+
+
+class Instrument:
+    """A declared metric."""
+
+    def __init__(self, declared: Declaration) -> None:
+        self.declared = declared
+        self.name = declared.name
+        self.description = declared.description
+        self.unit = declared.unit
+        self.labels = declared.labels
+        self._lock = Lock()
+
+
+Cell = TypeVar("Cell", _Sum, Distribution)
+
+
+class Cumulative(Instrument, Generic[Cell]):
+    """An instrument that keeps one cell for each label set."""
+
+    def __init__(self, declared: Declaration, empty: Callable[[], Cell]) -> None:
+        super().__init__(declared)
+        self._empty: Callable[[], Cell] = empty
+        self._cells: dict[Key, Cell] = {}
+        self._as_written: dict[Key, Cell] = {}
+        """The same cells by the labels as callers write them, so that recording sorts nothing."""
+
+    def forget(self, label: str, values: Set[str]) -> None:
+        """Ends the series in which `label` has one of these values."""
+        with self._lock:
+            self._cells = {key: cell for key, cell in self._cells.items() if dict(key).get(label) not in values}
+            self._as_written = {}
+
+    def _cell(self, written: Key) -> Cell:
+        key = canonical(written)
+        with self._lock:
+            if key not in self._cells and len(self._cells) >= LABEL_SETS_MAX:
+                return self._cells.setdefault(OVERFLOW, self._empty())
+            self._as_written[written] = cell = self._cells.setdefault(key, self._empty())
+            return cell
+
+
+class Counter(Cumulative[_Sum]):
+    """A sum that only grows."""
+
+    def __init__(self, declared: Declaration) -> None:
+        super().__init__(declared, _Sum)
+        self._followed: Callable[[], Reading] = tuple
+
+    def add(self, amount: float = 1, /, **labels: Label) -> None:
+        """Label names are few and fixed, their values from a small set: never a key, an address or a request's id."""
+        key = tuple(labels.items()) if labels else ()
+        cell = self._as_written.get(key) or self._cell(key)
+        cell.total += amount
+
+    def follow(self, totals: Callable[[], Reading]) -> None:
+        """Adds sums that somebody else keeps, such as the kernel. They are read when the values are asked for."""
+        self._followed = totals
+
+    def values(self) -> dict[Key, float]:
+        """Returns the sums by sorted label set."""
+        with self._lock:
+            found = {key: cell.total for key, cell in self._cells.items()}
+        for total, key in _read(self.name, self._followed):
+            found[key] = found.get(key, 0) + total
+        return found
+
+
+class Histogram(Cumulative[Distribution]):
+    """How a measured value is distributed over fixed buckets (upper bounds inclusive)."""
+
+    def __init__(self, declared: Declaration, bounds: Sequence[float]) -> None:
+        super().__init__(declared, lambda: Distribution([0] * (len(bounds) + 1)))
+        if not bounds or any(low >= high for low, high in pairwise(bounds)):
+            raise InvariantViolation(f"{self.name}: histogram bounds must grow")
+        self.bounds = tuple(bounds)
+
+    def record(self, value: float, exemplar: Exemplar | None = None, /, **labels: Label) -> None:
+        """Counts one value. Labels follow the rule of `Counter.add`."""
+        key = tuple(labels.items()) if labels else ()
+        cell = self._as_written.get(key) or self._cell(key)
+        bucket = bisect_left(self.bounds, value)
+        cell.counts[bucket] += 1
+        cell.total += value
+        if exemplar is not None:
+            cell.exemplars[bucket] = exemplar
+
+    def merge(self, key: Key, more: Distribution) -> None:
+        """Adds what another process has recorded."""
+        cell = self._as_written.get(key) or self._cell(key)
+        for bucket, count in enumerate(more.counts):
+            cell.counts[bucket] += count
+        cell.total += more.total
+        cell.exemplars.update(more.exemplars)
+
+    def values(self) -> dict[Key, Distribution]:
+        """Returns a copy of the distributions by sorted label set."""
+        with self._lock:
+            return {
+                key: Distribution(cell.counts.copy(), cell.total, cell.exemplars.copy())
+                for key, cell in self._cells.items()
+            }
+
+
+class Gauge(Instrument):
+    """A value that goes up and down, read from its callbacks when the metrics are exported.
+
+    Several owners in one process (nodes of a test) may each add a callback; each removes its own when it stops.
+    """
+
+    def __init__(self, declared: Declaration) -> None:
+        super().__init__(declared)
+        self._callbacks: list[Callable[[], Reading]] = []
+
+    def watch(self, callback: Callable[[], Reading]) -> Callable[[], None]:
+        """Read `callback` too, from now on; call what is returned to stop. Callbacks may run on any thread."""
+        with self._lock:
+            self._callbacks.append(callback)
+
+        def unwatch() -> None:
+            with self._lock:
+                if callback in self._callbacks:
+                    self._callbacks.remove(callback)
+
+        return unwatch
+
+    def readings(self) -> Iterator[tuple[float, Key]]:
+        """Yields the values by sorted label set. A callback that fails is logged and left out."""
+        for callback in self.callbacks():
+            yield from _read(self.name, callback)
+
+    def callbacks(self) -> tuple[Callable[[], Reading], ...]:
+        with self._lock:
+            return tuple(self._callbacks)
+
+
+_instruments: dict[str, Instrument] = {}
+_registering = Lock()
+
+
+def counter(
+    name: str, description: str, unit: str = "1", *, labels: tuple[str, ...] = (), needed_by: Audience | None = None
+) -> Counter:
+    """Declares a counter. `labels` are the names that `add` is given."""
+    declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
+    return declare(Counter(declared))
+
+
+def histogram(
+    name: str,
+    description: str,
+    unit: str = "s",
+    bounds: Sequence[float] | None = None,
+    *,
+    labels: tuple[str, ...] = (),
+    needed_by: Audience | None = None,
+) -> Histogram:
+    """Declare a histogram; its buckets fit the unit unless `bounds` are given."""
+    fitting = {"s": SECONDS_BOUNDS, "By": BYTES_BOUNDS}.get(unit, COUNT_BOUNDS)
+    declared = Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by)
+    return declare(Histogram(declared, bounds or fitting))
+
+
+def gauge(
+    name: str,
+    description: str,
+    unit: str = "1",
+    callback: Callable[[], Reading] | None = None,
+    *,
+    labels: tuple[str, ...] = (),
+    needed_by: Audience | None = None,
+) -> Gauge:
+    """Declare a gauge, and add `callback` to it if there is one already."""
+    declared = declare(
+        Gauge(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
+    )
+    if callback is not None:
+        declared.watch(callback)
+    return declared
+
+
+def instruments() -> tuple[Instrument, ...]:
+    """All that is declared, by name."""
+    with _registering:
+        return tuple(_instruments[name] for name in sorted(_instruments))
+
+
+def named(name: str) -> Instrument | None:
+    return _instruments.get(name)
+
+
+@lru_cache(maxsize=16_384)
+def canonical(key: Key) -> Key:
+    """The label set in one order with string values, however the caller wrote it."""
+    return tuple(sorted((name, str(value)) for name, value in key))
+
+
+Declared = TypeVar("Declared", bound=Instrument)
+
+
+def declare(new: Declared) -> Declared:
+    """`new`, or what the same definition made before. Raises InvariantViolation when two definitions disagree."""
+    if _NAME.fullmatch(new.name) is None:
+        raise InvariantViolation(f"not a metric name: {new.name!r}")
+    with _registering:
+        known = _instruments.setdefault(new.name, new)
+    if type(known) is not type(new) or known.declared != new.declared:
+        raise InvariantViolation(f"metric {new.name} is declared twice, differently")
+    return known
+
+
+def _read(name: str, callback: Callable[[], Reading]) -> list[tuple[float, Key]]:
+    try:
+        reading = callback()
+        if isinstance(reading, int | float):
+            return [(reading, ())]
+        pairs = [(value, canonical(tuple(labels.items()))) for value, labels in islice(reading, READINGS_MAX + 1)]
+    except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
+        _log.warning("gauge failed", metric=name, error=repr(error))
+        return []
+    if len(pairs) > READINGS_MAX:
+        _log.warning("gauge has too many label sets", metric=name, kept=READINGS_MAX)
+    return pairs[:READINGS_MAX]

@@ -1,0 +1,116 @@
+"""Sends to the collector from a thread of its own, so that a collector that hangs holds up no request.
+
+Invariant: at most QUEUE_BYTES_MAX of traces and one reading of the metrics wait. What cannot be sent is dropped.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from threading import Condition, Thread
+
+import structlog
+from opentelemetry.sdk.metrics.export import MetricExportResult, MetricsData
+from opentelemetry.sdk.trace.export import SpanExportResult
+
+from dwd.base.units import KIB, MIB
+from dwd.runtime.observability.otlp.exporters import MetricExporter, Rejected, SpanExporter
+from dwd.runtime.observability.otlp.spans import spans_of
+from dwd.runtime.observability.sampling import EXPORTS, Kept
+
+QUEUE_BYTES_MAX = 2 * MIB
+BATCH_BYTES = 64 * KIB
+"""A batch ends with the trace that takes it past this size."""
+EXPORT_SECONDS = 5.0
+"""One export may take this long, with all its attempts."""
+CLOSE_SECONDS = 2.0
+
+_log = structlog.get_logger("dwd.observability")
+
+
+class Sender:
+    """`endpoint` is "http://host:4317", or https for TLS. `node` is this node's name."""
+
+    def __init__(self, endpoint: str, *, node: str) -> None:
+        # The exporters log every attempt, with the endpoint, which may hold a password.
+        logging.getLogger("opentelemetry.exporter.otlp").setLevel(logging.CRITICAL)
+        insecure = endpoint.startswith("http://")
+        self._spans = SpanExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
+        self._points = MetricExporter(endpoint=endpoint, insecure=insecure, timeout=EXPORT_SECONDS)
+        self._node = node
+        self._names: Mapping[int, str] = {}
+        self._changed = Condition()
+        self._traces: list[Kept] = []
+        self._queued_bytes = 0
+        self._metrics: MetricsData | None = None
+        self._closing = False
+        self._failing: set[str] = set()
+        self._thread = Thread(target=self._run, name="dwd-otlp", daemon=True)
+        self._thread.start()
+
+    def send_trace(self, kept: Kept, names: Mapping[int, str]) -> bool:
+        """Queues the trace. Returns False if there is no room for it. `names` are those of all nodes now."""
+        with self._changed:
+            if self._queued_bytes + len(kept.encoded) > QUEUE_BYTES_MAX:
+                return False
+            self._names = names
+            self._traces.append(kept)
+            self._queued_bytes += len(kept.encoded)
+            self._changed.notify()
+        return True
+
+    def send_metrics(self, reading: MetricsData) -> None:
+        """Queues the reading in the place of any that still waits. Counters are cumulative, so nothing is lost."""
+        with self._changed:
+            self._metrics = reading
+            self._changed.notify()
+
+    def close(self) -> None:
+        """Sends what waits, for at most CLOSE_SECONDS. It blocks that long."""
+        with self._changed:
+            self._closing = True
+            self._changed.notify()
+        self._thread.join(CLOSE_SECONDS)
+        self._spans.shutdown()
+        self._points.shutdown()
+
+    def _run(self) -> None:
+        while self._send_next():
+            pass
+
+    def _send_next(self) -> bool:
+        """Waits for something to send and sends it. Returns False once the sender is closed and nothing waits."""
+        with self._changed:
+            self._changed.wait_for(lambda: self._traces or self._metrics or self._closing)
+            batch, size = [], 0
+            while self._traces and size < BATCH_BYTES:
+                batch.append(self._traces.pop(0))
+                size += len(batch[-1].encoded)
+            self._queued_bytes -= size
+            reading, self._metrics = self._metrics, None
+        if batch:
+            self._export("traces", lambda: self._export_traces(batch))
+        if reading is not None:
+            self._export("metrics", lambda: self._points.export(reading) is MetricExportResult.SUCCESS)
+        return bool(batch) or reading is not None
+
+    def _export_traces(self, batch: list[Kept]) -> bool:
+        spans = [span for kept in batch for span in spans_of(kept, self._node, self._names)]
+        return self._spans.export(spans) is SpanExportResult.SUCCESS
+
+    def _export(self, signal: str, export: Callable[[], bool]) -> None:
+        """Logs the first failure of a run, and its end."""
+        try:
+            taken = export()
+        except Rejected:
+            taken = False
+        except Exception:  # noqa: BLE001 - one batch that cannot be encoded must not end all exports
+            _log.exception("telemetry cannot be encoded", signal=signal)
+            taken = False
+        EXPORTS.add(signal=signal, outcome="sent" if taken else "failed")
+        if taken and signal in self._failing:
+            self._failing.remove(signal)
+            _log.info("the collector takes telemetry again", signal=signal)
+        elif not taken and signal not in self._failing:
+            self._failing.add(signal)
+            _log.warning("the collector takes no telemetry", signal=signal, hint="see [telemetry] otlp_endpoint")

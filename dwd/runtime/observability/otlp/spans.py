@@ -1,0 +1,92 @@
+"""Turns a kept trace into the spans of OpenTelemetry's data model.
+
+The clocks of two nodes are never compared. Spans that came back from another process are centred in the span that
+asked for them, as if the ways there and back had taken equally long.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from itertools import islice
+from typing import Any
+
+from opentelemetry.sdk.resources import Resource
+from opentelemetry.sdk.trace import ReadableSpan
+from opentelemetry.sdk.util.instrumentation import InstrumentationScope
+from opentelemetry.trace import SpanContext, SpanKind, Status, StatusCode, TraceFlags
+
+from dwd.base.ids import hex_id
+from dwd.runtime.observability.sampling import Kept
+
+EXPORTED_SPANS_MAX = 1_024
+SCOPE = InstrumentationScope("dwd")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Place:
+    """Where spans belong. Their times count from `origin_ns`. `is_entry` marks the first span of a process."""
+
+    trace_id: int
+    node: str
+    names: Mapping[int, str]
+    origin_ns: int
+    parent: SpanContext | None
+    is_entry: bool
+
+
+@lru_cache(maxsize=1_024)
+def resource_of(node: str) -> Resource:
+    return Resource({"service.name": "dwd", "service.instance.id": node})
+
+
+def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSpan]:
+    """Returns the spans, the root first. `node` names the node that answered the client, `names` the others."""
+    place = _Place(
+        trace_id=int(kept.trace_id, 16),
+        node=node,
+        names=names,
+        origin_ns=kept.began_unix_ns,
+        parent=None,
+        is_entry=True,
+    )
+    return list(islice(_walk(json.loads(kept.encoded), place), EXPORTED_SPANS_MAX))
+
+
+def _walk(packed: Any, place: _Place) -> Iterator[ReadableSpan]:
+    name, start, end, error, attributes, children = packed
+    context = SpanContext(place.trace_id, secrets.randbits(63) + 1, False, TraceFlags(TraceFlags.SAMPLED))
+    start_ns, end_ns = place.origin_ns + int(start) * 1_000, place.origin_ns + int(end) * 1_000
+    yield ReadableSpan(
+        name=str(name),
+        context=context,
+        parent=place.parent,
+        resource=resource_of(place.node),
+        attributes=dict(attributes) | ({"error.type": str(error)} if error else {}),
+        kind=SpanKind.SERVER if place.is_entry else SpanKind.INTERNAL,
+        status=Status(StatusCode.ERROR, str(error)) if error else Status(),
+        start_time=start_ns,
+        end_time=end_ns,
+        instrumentation_scope=SCOPE,
+    )
+    below = replace(place, parent=context, is_entry=False)
+    for child in children:
+        match child:
+            case [int(peer), str(encoded)]:
+                node = place.names.get(peer, hex_id(peer)) if peer else place.node
+                yield from _returned(encoded, replace(below, node=node, is_entry=True), start_ns, end_ns)
+            case _:
+                yield from _walk(child, below)
+
+
+def _returned(encoded: str, place: _Place, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
+    """Returns no spans for what cannot be read, which a node of a later version may send."""
+    try:
+        packed = json.loads(encoded)
+        on_the_way = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
+        return list(_walk(packed, replace(place, origin_ns=asked_ns + on_the_way // 2)))
+    except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
+        return []

@@ -1,0 +1,219 @@
+"""What can be asked of the history, and what comes back. `dwd.features.metrics.promql` says the same in PromQL.
+
+A query is answered in two steps. Each series that matches is read over the window that ends at each point in time.
+Then the series that agree in the labels of `by` are combined into one.
+
+Every series has the label `node`, which names the node that recorded it.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import lru_cache
+from typing import Any, Protocol
+
+import re2
+
+from dwd.base.errors import InvalidArgument
+
+NODE = "node"
+QUERIES_MAX = 512
+POINTS_MAX = 2_000
+LABELS_MAX = 16
+TEXT_LENGTH_MAX = 256
+PATTERNS_MAX = 32
+"""So many different patterns go into one request. They are compiled on the event loop."""
+PATTERN_BYTES_MAX = 64 * 1024
+SECONDS_MAX = 400 * 86_400
+
+Labels = tuple[tuple[str, str], ...]
+"""Names and values, sorted by name."""
+
+_LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]{0,63}")
+
+
+class Read(StrEnum):
+    """What is taken from each series."""
+
+    VALUE = "value"
+    """Where a gauge stands. The window plays no part."""
+    MIN = "min"
+    """The least value of a gauge in the window."""
+    MAX = "max"
+    """The greatest value of a gauge in the window."""
+    MEAN = "mean"
+    """The mean of a gauge in the window, or of all that a histogram recorded in it."""
+    INCREASE = "increase"
+    """What a counter gained in the window, or how many values a histogram recorded."""
+    RATE = "rate"
+    """The increase, per second of the window."""
+    QUANTILE = "quantile"
+    """A quantile of all that a histogram recorded in the window."""
+
+
+class Combine(StrEnum):
+    """How the series of a group become one. The mean and the quantiles of histograms always pool what was recorded."""
+
+    SUM = "sum"
+    MAX = "max"
+    MIN = "min"
+    MEAN = "mean"
+
+
+class Match(StrEnum):
+    """How a label is compared. A pattern is in RE2's syntax and must match the whole value."""
+
+    EQUAL = "="
+    NOT_EQUAL = "!="
+    PATTERN = "=~"
+    NOT_PATTERN = "!~"
+
+
+@dataclass(frozen=True, slots=True)
+class Matcher:
+    """A condition on one label. A series that lacks the label has the empty value. Raises InvalidArgument."""
+
+    label: str
+    value: str
+    match: Match = Match.EQUAL
+
+    def __post_init__(self) -> None:
+        _check_label(self.label)
+        if len(self.value) > TEXT_LENGTH_MAX:
+            raise _bad(f"the value for {self.label} is too long", f"give at most {TEXT_LENGTH_MAX} characters")
+        if self.match in {Match.PATTERN, Match.NOT_PATTERN}:
+            _pattern(self.value)
+
+    def holds(self, value: str) -> bool:
+        if self.match in {Match.EQUAL, Match.NOT_EQUAL}:
+            return (value == self.value) is (self.match is Match.EQUAL)
+        return (_pattern(self.value).fullmatch(value) is not None) is (self.match is Match.PATTERN)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Query:
+    """One question about one metric. Without `by`, the answer is one series. Raises InvalidArgument."""
+
+    metric: str
+    read: Read = Read.VALUE
+    where: tuple[Matcher, ...] = ()
+    window_seconds: int = 0
+    """0 stands for the step of the span, and for a minute where the span is a single moment."""
+    quantile: float = 0.99
+    by: tuple[str, ...] = ()
+    combine: Combine = Combine.SUM
+
+    def __post_init__(self) -> None:
+        if not 0 < len(self.metric) <= TEXT_LENGTH_MAX:
+            raise _bad("a query needs the name of a metric", "`dwctl metrics list` shows them")
+        if not 0 <= self.window_seconds <= SECONDS_MAX:
+            raise _bad(f"a window of {self.window_seconds} s is out of range", "the history goes back 400 days")
+        if not 0 <= self.quantile <= 1:
+            raise _bad(f"{self.quantile} is not a quantile", "give a number from 0 to 1, such as 0.99")
+        if max(len(self.where), len(self.by)) > LABELS_MAX:
+            raise _bad("the query names too many labels", f"name at most {LABELS_MAX}")
+        for label in self.by:
+            _check_label(label)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Span:
+    """The points in time that are asked for. The default is one point: now. Raises InvalidArgument."""
+
+    seconds: int = 0
+    """How far the first point lies before the last."""
+    step_seconds: int = 0
+    """0 chooses a step that gives at most 240 points."""
+    end_unix_ms: int = 0
+    """The time of the last point. 0 means now."""
+
+    def __post_init__(self) -> None:
+        if not (0 <= self.seconds <= SECONDS_MAX and 0 <= self.step_seconds <= SECONDS_MAX and self.end_unix_ms >= 0):
+            raise _bad("the span of time is out of range", "the history goes back 400 days")
+        if self.points > POINTS_MAX:
+            raise _bad(f"the span has {self.points:,} points", f"choose a longer step: {POINTS_MAX:,} points at most")
+
+    @property
+    def step(self) -> int:
+        """The seconds between two points."""
+        if self.step_seconds:
+            return self.step_seconds
+        if not self.seconds:
+            return 60
+        wanted = self.seconds / 240
+        unit = 10 if wanted <= 60 else 60 if wanted <= 3_600 else 3_600
+        return math.ceil(wanted / unit) * unit
+
+    @property
+    def points(self) -> int:
+        return self.seconds // self.step + 1
+
+    def times_ms(self, now_unix_ms: int) -> tuple[int, ...]:
+        """Returns the time of each point, the oldest first."""
+        end, step_ms = self.end_unix_ms or now_unix_ms, self.step * 1000
+        return tuple(range(end - (self.points - 1) * step_ms, end + 1, step_ms))
+
+
+NOW = Span()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Series:
+    """One value for each point of the span. None is a gap: nothing was recorded there, which is not the same as 0."""
+
+    labels: Mapping[str, str]
+    values: tuple[float | None, ...]
+
+    @property
+    def last(self) -> float | None:
+        return self.values[-1]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """What the nodes know. A series that would have only gaps is left out."""
+
+    times_ms: tuple[int, ...]
+    results: tuple[tuple[Series, ...], ...]
+    """The series of each query, in the order of the queries, sorted by their labels."""
+    unreachable: tuple[str, ...] = ()
+    """The names of the nodes that did not answer. Their numbers are in no series."""
+
+
+class MetricHistory(Protocol):
+    """The history of all nodes of the cluster."""
+
+    async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
+        """Answers all queries with one call to each node. `deadline` is on the clock's monotonic side.
+
+        A node that fails or is late is named in the answer and raises nothing. A metric that nobody recorded has no
+        series. Raises InvalidArgument when the queries are too many, or their answer would be too large.
+        """
+        ...
+
+
+@lru_cache(maxsize=256)
+def _pattern(text: str) -> Any:
+    options = re2.Options()
+    options.log_errors, options.max_mem = False, PATTERN_BYTES_MAX
+    if re.search(r"\\[pP]", text):  # to read a few dozen of these takes longer than a turn of the loop may
+        raise _bad(f"{text!r} names a class of Unicode", r"use a class like [a-z] or \w")
+    try:
+        return re2.compile(text, options)
+    except re2.error:
+        raise _bad(
+            f"{text!r} is not a pattern, or too large a one", "write it in RE2's syntax, such as 5.. or get|put"
+        ) from None
+
+
+def _check_label(label: str) -> None:
+    if _LABEL.fullmatch(label) is None:
+        raise _bad(f"{label[:64]!r} is not the name of a label", "`dwctl metrics list` shows the labels of each metric")
+
+
+def _bad(message: str, hint: str) -> InvalidArgument:
+    return InvalidArgument("metrics.query", message, hint=hint)

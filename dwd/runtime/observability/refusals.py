@@ -1,0 +1,58 @@
+"""Input that a rule refused: counted by rule and door, and logged with who sent it.
+
+No part of the value is logged: it may be a secret in the wrong field.
+"""
+
+from __future__ import annotations
+
+import structlog
+
+from dwd.base.errors import DwError, InvalidArgument, Unauthenticated
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
+
+_REFUSED = metrics.counter(
+    "dwd.validation.refused",
+    "Input that a rule refused, by rule and door",
+    "{value}",
+    labels=("door", "rule"),
+    needed_by=Audience.AUDITORS,
+)
+_STRANGERS = metrics.counter(
+    "dwd.authentication.refused",
+    "Requests whose key, token or signature was not accepted, by door",
+    "{request}",
+    labels=("door",),
+    needed_by=Audience.ON_CALL,
+)
+_LOG = structlog.get_logger("dwd.validation")
+
+
+class Refusals:
+    """Those of one door."""
+
+    def __init__(self, door: str) -> None:
+        self._door = door
+
+    def note(self, error: DwError, *, caller: str, request: str = "") -> None:
+        """Notes errors about input, and counts callers who failed to authenticate. It ignores all other errors.
+
+        Input that no declared rule refused counts as `protocol`.
+        """
+        if isinstance(error, Unauthenticated):
+            _STRANGERS.add(1, door=self._door)
+        rule = error.fields.get("rule", "protocol" if isinstance(error, InvalidArgument) else None)
+        if not isinstance(rule, str):
+            return
+        _REFUSED.add(1, door=self._door, rule=rule)
+        _LOG.info(
+            "input refused",
+            door=self._door,
+            caller=caller,
+            request=request,
+            field=error.fields.get("field", ""),
+            rule=rule,
+            allowed=error.fields.get("allowed", ""),
+            code=error.code,
+            left_out=0,  # the log raises it; earlier releases always had the field
+        )

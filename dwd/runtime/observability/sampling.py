@@ -1,0 +1,126 @@
+"""Decides at the end of a request whether its trace is kept."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import Enum
+
+from dwd.base.clock import Clock
+from dwd.base.units import MIB
+from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
+
+SLOW_BYTES_PER_SECOND = 10 * MIB
+"""A request is allowed the time that its bytes take at this rate, so that large is not mistaken for slow."""
+KEPT_PER_SECOND_MAX = 20
+"""The limit holds for each reason, so that an outage cannot crowd out the slow traces, nor swamp the collector."""
+TRACE_ID_DIGITS = 32
+
+_DECIDED = counter(
+    "dwd.traces.decided",
+    "Traces by what became of them: kept as failed, slow or sample, else ordinary or over_limit",
+    "{trace}",
+    labels=("decision",),
+    needed_by=Audience.DEVELOPERS,
+)
+EXPORTS = counter(
+    "dwd.otlp.exports",
+    "Batches of traces and readings of metrics that were sent to the collector, or failed to be",
+    "{export}",
+    labels=("signal", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
+
+
+class Reason(Enum):
+    """Why a trace is kept."""
+
+    FAILED = "failed"
+    SLOW = "slow"
+    SAMPLE = "sample"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Kept:
+    """A trace on its way to the collector. `encoded` is what `Recording.encode` returns."""
+
+    trace_id: str
+    began_unix_ns: int
+    encoded: bytes
+
+
+class Sampler:
+    """`send` must not block. It returns whether it has taken the trace."""
+
+    def __init__(self, send: Callable[[Kept], bool], *, slow_seconds: float, share: float) -> None:
+        self._send, self._slow_seconds, self._share = send, slow_seconds, share
+        self._owed = 0.0
+        self._second = 0
+        self._kept = dict.fromkeys(Reason, 0)
+
+    def decide(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
+        """Returns the id of the trace if it is kept, else an empty string. The recording has ended."""
+        now = root.trace.clock.monotonic()
+        reason = self._reason(root, now - root.began - body_bytes / SLOW_BYTES_PER_SECOND)
+        if reason is None:
+            _DECIDED.add(decision="ordinary")
+            return ""
+        if int(now) != self._second:
+            self._second, self._kept = int(now), dict.fromkeys(Reason, 0)
+        self._kept[reason] += 1
+        if self._kept[reason] <= KEPT_PER_SECOND_MAX:
+            root.attributes["dwd.kept"] = reason.value
+            if root.trace.spans > SPANS_MAX:
+                root.attributes["dwd.spans_dropped"] = root.trace.spans - SPANS_MAX
+            began = root.trace.clock.unix_ms() * 1_000_000 - round((now - root.began) * 1e9)
+            kept = Kept(trace_id=trace_id_of(request_id), began_unix_ns=began, encoded=root.encode())
+            if self._send(kept):
+                _DECIDED.add(decision=reason.value)
+                return kept.trace_id
+        _DECIDED.add(decision="over_limit")
+        return ""
+
+    def _reason(self, root: Recording, seconds: float) -> Reason | None:
+        if root.error:
+            return Reason.FAILED
+        if seconds >= self._slow_seconds:
+            return Reason.SLOW
+        self._owed += self._share
+        if self._owed < 1:
+            return None
+        self._owed -= 1
+        return Reason.SAMPLE
+
+
+class _Process:
+    """Holds the sampler of this process; None while tracing is off."""
+
+    sampler: Sampler | None = None
+
+
+def install(sampler: Sampler | None) -> None:
+    """Switches tracing on for this process, or off with None."""
+    _Process.sampler = sampler
+
+
+def begin_request(clock: Clock) -> Recording | None:
+    """Makes a new trace the current one, if tracing is on. The same task calls `end_request` with it."""
+    return None if _Process.sampler is None else Recording(clock, "").__enter__()
+
+
+def end_request(
+    root: Recording, name: str, attributes: dict[str, Attribute], *, request_id: str, error: str, body_bytes: int
+) -> str:
+    """Ends a trace, and returns its id if it is kept. `error` is empty unless the node failed the request."""
+    root.__exit__(None, None, None)
+    root.name, root.attributes, root.error = name, attributes, error
+    sampler = _Process.sampler
+    trace_id = "" if sampler is None else sampler.decide(root, request_id, body_bytes=body_bytes)
+    root.children = []
+    return trace_id
+
+
+def trace_id_of(request_id: str) -> str:
+    """Returns the request's id, which is hexadecimal, in lower case and with zeros in front."""
+    return request_id.lower().zfill(TRACE_ID_DIGITS)

@@ -1,0 +1,291 @@
+"""Operators as a node's admin service admits, renews and issues them."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from dwd.api.admin import operators, scopes
+from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
+from dwd.base.ids import NodeId, Stamp, stamp_of
+from dwd.meta.core.command_versions import require_version
+from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
+from dwd.meta.core.control.operators import VERSION
+from dwd.meta.core.control.queries import OperatorsAnswer
+from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.rows import OperatorRow, Role, Standing
+from dwd.net.keys.keyring import new_keyring
+from dwd.net.middleware.request import Effect, Interface, Request
+from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
+from dwd.net.pki.credentials import KeyRequest, request_certificate
+from dwd.net.pki.peers import Peer, PeerKind, parse_identity
+from tests.fakes.meta_group import CLUSTER
+from tests.unit.api.admin.conftest import CLOCK
+
+DAY_MS = 86_400_000
+NODE = Peer(kind=PeerKind.NODE, name="1", node_id=NodeId(1), expires_unix_ms=0)
+
+
+@dataclass
+class Control:
+    """Control as one node knows it. `refusal`: what every proposal comes to."""
+
+    authority: Authority
+    rows: dict[str, OperatorRow] = field(default_factory=dict)
+    proposed: list[Any] = field(default_factory=list)
+    refusal: DwError | None = None
+    active: int = VERSION
+    nodes: tuple[Any, ...] = (SimpleNamespace(version_newest=VERSION - 1),)
+
+    @property
+    def view(self) -> Control:
+        return self
+
+    def version(self, _group: int) -> int:
+        return self.active
+
+    def topology(self) -> Any:
+        ring = self.ring
+        row = SimpleNamespace(
+            cluster=CLUSTER,
+            authority_certificate=self.authority.certificate,
+            sealed_authority_key=encrypt_authority_key(ring, self.authority),
+            name="lab",
+        )
+        return SimpleNamespace(
+            cluster=row, nodes=self.nodes, setting=lambda _name: "", authorities=lambda: (self.authority.certificate,)
+        )
+
+    def topology_or_none(self) -> Any:
+        return self.topology()
+
+    def records(self, prefix: str) -> list[SetRecord]:
+        last = {one.path: one for one in self.proposed if isinstance(one, SetRecord)}
+        return [one for path, one in last.items() if path.startswith(prefix) and one.body]
+
+    def operators(self) -> OperatorsAnswer:
+        return OperatorsAnswer(operators=tuple(self.rows.values()), known=True)
+
+    async def read(self, _query: Any, *, deadline: float) -> OperatorsAnswer:
+        assert deadline
+        return self.operators()
+
+    async def control(self, command: Any, *, deadline: float, **_: Any) -> Any:
+        assert deadline
+        require_version(command, self.active)
+        if self.refusal is not None:
+            raise self.refusal
+        self.proposed.append(command)
+        if isinstance(command, AddOperator):
+            self.rows[command.name] = row(
+                command.name, command.role, key=command.key, expires_unix_ms=command.expires_unix_ms
+            )
+        elif isinstance(command, RenewOperator):
+            self.rows[command.name] = replace(self.rows[command.name], expires_unix_ms=command.expires_unix_ms)
+        elif isinstance(command, RevokeOperator):
+            self.rows[command.name] = replace(self.rows[command.name], standing=Standing.DISABLED)
+        return SimpleNamespace(index=len(self.proposed), existed=False)
+
+    ring: Any = field(default_factory=new_keyring)
+
+
+def row(name: str, role: Role = Role.ADMIN, **changes: Any) -> OperatorRow:
+    facts: dict[str, Any] = {"key": b"", "expires_unix_ms": 0, "standing": Standing.ENABLED, "added_by": "x"}
+    return OperatorRow(name=name, role=role, created=Stamp(0), changed=Stamp(0), **{**facts, **changes})
+
+
+@pytest.fixture
+def control() -> Control:
+    return Control(create_authority(CLUSTER, clock=CLOCK))
+
+
+@pytest.fixture
+def context(control: Control) -> Any:
+    return SimpleNamespace(
+        node=NodeId(1),
+        cluster=CLUSTER,
+        clock=CLOCK,
+        meta=control,
+        keyring=lambda: control.ring,
+        operator_life=timedelta(days=30),
+        deadline=lambda seconds=5.0: CLOCK.monotonic() + seconds,
+        role_of=lambda peer: control.rows[peer.name].role,
+    )
+
+
+def caller(issued: operators.Issued) -> Peer:
+    return parse_identity(issued.certificate, CLUSTER)
+
+
+async def added(context: Any, wanted: KeyRequest, name: str = "ann") -> operators.Issued:
+    return await operators.add_operator(context, name, Role.AUDITOR, wanted.request, added_by="operator/root")
+
+
+async def test_added_operator_is_known_by_its_key_and_lasts_as_long_as_the_settings_say(
+    context: Any, control: Control
+) -> None:
+    issued = await added(context, request_certificate())
+    peer = caller(issued)
+    (command,) = control.proposed
+    assert (command.key, command.expires_unix_ms, command.replace) == (peer.key, peer.expires_unix_ms, False)
+    assert command.added_by == "operator/root"
+    assert abs(peer.expires_unix_ms - CLOCK.unix_ms() - 30 * DAY_MS) < 60_000
+
+
+async def test_operator_whose_certificate_ran_out_is_added_anew(context: Any, control: Control) -> None:
+    await added(context, request_certificate())
+    assert not control.proposed[-1].replace
+    await added(context, request_certificate())
+    assert not control.proposed[-1].replace, "control refuses to replace one who can still call"
+    control.rows["ann"] = replace(control.rows["ann"], expires_unix_ms=CLOCK.unix_ms() - 1)
+    await added(context, request_certificate())
+    assert control.proposed[-1].replace
+
+
+async def test_nothing_is_proposed_that_older_daemons_do_not_know(context: Any, control: Control) -> None:
+    control.active = VERSION - 1
+    with pytest.raises(Conflict) as caught:
+        await added(context, request_certificate())
+    assert caught.value.code == "meta.version_needed"
+    assert not control.proposed
+
+
+async def test_version_that_all_nodes_know_is_waited_for(context: Any, control: Control) -> None:
+    control.active, control.nodes = VERSION - 1, (SimpleNamespace(version_newest=VERSION),)
+    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+        adding = group.create_task(added(context, request_certificate()))
+        await asyncio.sleep(0)
+        assert not control.proposed
+        control.active = VERSION
+    assert adding.result().row.name == "ann"
+
+
+async def test_renewal_is_for_the_key_that_calls(context: Any, control: Control) -> None:
+    wanted = request_certificate()
+    peer = caller(await added(context, wanted))
+    renewed = await operators.renew_operator(context, peer, wanted.request)
+    assert caller(renewed).key == peer.key
+    with pytest.raises(InvalidArgument):
+        await operators.renew_operator(context, peer, request_certificate().request)
+    assert [type(command) for command in control.proposed] == [AddOperator, RenewOperator]
+
+
+async def test_issuing_is_for_this_node_itself(context: Any) -> None:
+    other = replace(NODE, node_id=NodeId(2))
+    with pytest.raises(PermissionDenied):
+        await operators.issue_operator(context, other, "ann", "admin", request_certificate().request)
+
+
+async def test_issued_operator_keeps_its_role_and_its_former_key_is_replaced(context: Any, control: Control) -> None:
+    await added(context, request_certificate())
+    issued = await operators.issue_operator(context, NODE, "ann", "", request_certificate().request)
+    assert issued.row.role is Role.AUDITOR
+    assert control.proposed[-1].replace
+    assert control.proposed[-1].added_by.startswith("dwd operator-issue on node")
+    with pytest.raises(InvalidArgument):
+        await operators.issue_operator(context, NODE, "nobody", "", request_certificate().request)
+
+
+async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, control: Control) -> None:
+    async def add() -> None:
+        request = request_certificate().request
+        await operators.add_operator(context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team-*"])
+
+    with pytest.raises(Conflict, match="would not keep to a scope"):
+        await add()
+    assert not control.rows
+    control.active = scopes.VERSION
+    await add()
+    key = (await operators.issue_operator(context, NODE, "ann", "", request_certificate().request)).row.key
+
+    def may(action: str, effect: Effect, bucket: str, target: str = "") -> bool:
+        request = Request(door=Interface.GRPC, who="operator/ann", certificate=key.hex(), action=action, effect=effect)
+        request.bucket, request.target = bucket, target
+        try:
+            scopes.require_scope(context.meta.view, request)
+        except PermissionDenied:
+            return False
+        return True
+
+    assert [may("Admin/GetObject", Effect.READ, bucket) for bucket in ("team-a", "team", "")] == [True, False, False]
+    assert [may("Jobs/StartJob", Effect.ADMIN, "team-a", kind) for kind in ("bucket.empty", "bucket.mirror")] == [1, 0]
+    assert not may("Geo/SyncRegions", Effect.ADMIN, "team-a")
+    assert [may("sql:Query", Effect.QUERY, ""), may("sql:Query", Effect.READ, "other")] == [True, False]
+
+
+async def test_operator_gets_a_day_when_control_does_not_answer_and_the_key_is_as_it_was(
+    context: Any, control: Control
+) -> None:
+    wanted = request_certificate()
+    await added(context, wanted)
+    control.refusal = Unavailable("meta.no_quorum", "nobody leads")
+    issued = await operators.issue_operator(context, NODE, "ann", "", wanted.request)
+    left_ms = caller(issued).expires_unix_ms - CLOCK.unix_ms()
+    assert 0 < left_ms <= DAY_MS
+    for request, standing in ((request_certificate(), Standing.ENABLED), (wanted, Standing.DISABLED)):
+        control.rows["ann"] = replace(control.rows["ann"], standing=standing)
+        with pytest.raises(Unavailable):
+            await operators.issue_operator(context, NODE, "ann", "", request.request)
+    control.refusal = SafetyRefused("meta.last_admin", "the last admin")
+    with pytest.raises(SafetyRefused):
+        await operators.issue_operator(context, NODE, "ann", "", wanted.request)
+
+
+@pytest.mark.parametrize(
+    ("life", "left", "told"),
+    [
+        (90, 22, ""),
+        (90, 20, "ends in 20 days"),
+        (90, 6, "ends in 6 days"),
+        (30, 10, ""),
+        (30, 6, "ends in 6 days"),
+        (30, -1, "has expired"),
+        (30, -40, ""),
+    ],
+)
+def test_alarm_says_which_certificate_ends_soon(life: int, left: int, told: str) -> None:
+    now = CLOCK.unix_ms()
+    ends = now + left * DAY_MS
+    known = row("ann", expires_unix_ms=ends)
+    known = replace(known, changed=Stamp(stamp_of(ends - life * DAY_MS)))
+    found = operators.operator_alarms([known], now)
+    assert (told in found[0]) if told else not found
+    assert not operators.operator_alarms([replace(known, standing=Standing.DISABLED)], now)
+    assert operators.state_of(known, now) == ("expired" if left < 0 else "active")
+
+
+def test_role_is_one_of_four() -> None:
+    assert {operators.parse_role(name) for name in ("admin", "operator", "auditor", "backup")} == set(Role)
+    with pytest.raises(InvalidArgument, match="root"):
+        operators.parse_role("root")
+
+
+async def confined(context: Any, wanted: KeyRequest, *buckets: str) -> bytes:
+    context.meta.active = scopes.VERSION
+    issued = await operators.add_operator(context, "ann", Role.OPERATOR, wanted.request, added_by="x", buckets=buckets)
+    return issued.row.key
+
+
+@pytest.mark.parametrize(("first", "second"), [(["ours"], ["theirs"]), (["ours"], []), ([], ["theirs"])])
+async def test_adding_an_operator_again_changes_no_scope(context: Any, first: list[str], second: list[str]) -> None:
+    wanted = request_certificate()
+    key = await confined(context, wanted, *first)
+    with pytest.raises(Conflict, match="other buckets"):
+        await confined(context, wanted, *second)
+    await confined(context, wanted, *first)
+    assert scopes.scope_of(context.meta.view, "ann", key) == tuple(first)
+
+
+async def test_revoked_operator_comes_back_with_the_scope_and_an_admin_has_none(context: Any, control: Control) -> None:
+    await confined(context, request_certificate(), "ours")
+    await operators.revoke_operator(context, "ann", by="x")
+    wanted = request_certificate()
+    key = (await operators.issue_operator(context, NODE, "ann", "", wanted.request)).row.key
+    assert scopes.scope_of(context.meta.view, "ann", key) == ("ours",)
+    await operators.issue_operator(context, NODE, "ann", "admin", wanted.request)
+    assert not control.records(scopes.KIND)

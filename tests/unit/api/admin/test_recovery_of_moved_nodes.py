@@ -1,0 +1,107 @@
+"""No node that runs is given up by a recovery, whether it tells what it holds or not."""
+
+from __future__ import annotations
+
+from functools import partial
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from dwd.api.admin.rpc import recovery
+from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
+from dwd.net.discovery.core.hints import Hint
+from dwd.raft.quorum_loss.plan import GroupMember, NodeReport, ReplicaReport
+
+ASKED, MOVED, GONE = NodeId(1), NodeId(2), NodeId(3)
+MEMBERS = tuple(GroupMember(node=node, replica=ReplicaId(100 + node), votes=True) for node in (ASKED, MOVED, GONE))
+
+
+def report(node: NodeId, *, heard: tuple[NodeId, ...] = ()) -> NodeReport:
+    """One replica of control among three voters."""
+    replica = ReplicaReport(
+        group=GroupId(0),
+        replica=ReplicaId(100 + node),
+        term=Term(2),
+        last_term=Term(2),
+        last_index=LogIndex(9),
+        commit=LogIndex(9),
+        leads=False,
+        doubtful=False,
+        unfit="",
+        members=MEMBERS,
+        outgoing=(),
+    )
+    return NodeReport(node=node, epoch=0, replicas=(replica,), heard=heard)
+
+
+class Finder:
+    """Finds MOVED once it was asked at `place`."""
+
+    def __init__(self, place: str = "") -> None:
+        self.place = place
+        self.found: frozenset[NodeId] = frozenset()
+        self.asked: list[str] = []
+
+    async def round(self, also: Any = ()) -> frozenset[NodeId]:
+        self.asked += also
+        if self.place in also:
+            self.found = frozenset({MOVED})
+        return self.found
+
+    def moved(self) -> tuple[Hint, ...]:
+        return tuple(Hint(node=node, address=self.place, incarnation=1) for node in sorted(self.found))
+
+
+def context(monkeypatch: pytest.MonkeyPatch, finder: Finder, *, tells: bool, heard: tuple[NodeId, ...] = ()) -> Any:
+    """A node without a leader; MOVED says what it holds if it was found and `tells`."""
+
+    async def inspect(node: NodeId, _: object, **_deadline: float) -> Any:
+        if node not in finder.found or not tells:
+            raise Unavailable("test.silent", "no answer")
+        return recovery.pb.InspectReply(report=recovery.encode_report(report(node)))
+
+    monkeypatch.setattr(recovery, "stub_of", lambda _, node: SimpleNamespace(Inspect=partial(inspect, node)))
+    return SimpleNamespace(
+        node=ASKED,
+        finder=finder,
+        known_nodes=lambda: (ASKED, MOVED, GONE),
+        recovery=SimpleNamespace(report=lambda: report(ASKED, heard=heard), orders=tuple),
+        meta=SimpleNamespace(view=SimpleNamespace(topology_or_none=lambda: None)),
+    )
+
+
+async def test_a_plan_is_made_when_nobody_hears_of_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = await recovery.plan_recovery(context(monkeypatch, Finder(), tells=True), ("b:1",))
+    assert [node.id for node in made.gone] == [f"{node:016x}" for node in (MOVED, GONE)]
+
+
+async def test_nodes_found_elsewhere_are_a_quorum_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    finder = Finder("b:2")
+    with pytest.raises(SafetyRefused) as caught:
+        await recovery.plan_recovery(context(monkeypatch, finder, tells=True), ("b:1", "b:2"))
+    assert caught.value.code == "recover.quorum_alive"
+    assert "b:2" in caught.value.message
+    assert finder.asked == ["b:1", "b:2"]
+
+
+@pytest.mark.parametrize(("place", "heard"), [("b:2", ()), ("", (MOVED,))])
+async def test_a_node_that_runs_and_does_not_say_what_it_holds_is_not_given_up(
+    monkeypatch: pytest.MonkeyPatch, place: str, heard: tuple[NodeId, ...]
+) -> None:
+    made = context(monkeypatch, Finder(place or "nowhere:1"), tells=False, heard=heard)
+    with pytest.raises(SafetyRefused) as caught:
+        await recovery.plan_recovery(made, (place,) if place else ())
+    assert caught.value.code == "recover.node_runs"
+    assert f"{MOVED:016x}" in caught.value.message
+    assert f"{GONE:016x}" not in caught.value.message
+    with pytest.raises(SafetyRefused):
+        async for _ in recovery.apply_recovery(made, "hash", (place,) if place else (), ordered_by="somebody"):
+            pass
+
+
+@pytest.mark.parametrize("places", [("no address",), ("unix:/x",), tuple(f"h:{n}" for n in range(1, 100))])
+async def test_places_that_are_none_are_refused(monkeypatch: pytest.MonkeyPatch, places: tuple[str, ...]) -> None:
+    with pytest.raises(InvalidArgument):
+        await recovery.plan_recovery(context(monkeypatch, Finder(), tells=True), places)

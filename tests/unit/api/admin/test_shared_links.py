@@ -1,0 +1,66 @@
+"""A shared link can be ended by itself."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import aiohttp
+import pytest
+from yarl import URL
+
+from dwd.api.admin import shared_links
+from dwd.api.s3.options import GatewayOptions
+from dwd.api.s3.server import S3Server
+from dwd.base.errors import Busy, InvalidArgument
+from dwd.objects.authentication import Credential
+from dwd.objects.credentials import ControlCredentials
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.requests import Keys, Request, Signer
+from dwd.objects.service import ObjectService
+from dwd.objects.values import ObjectHeaders
+from tests.fakes.dr_node import dr_node
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.unit.objects.bodies import ADMIN, BytesBody
+
+
+async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
+    async with dr_node(tmp_path) as node, aiohttp.ClientSession() as session:
+        meta, objects = node.parts.meta, ObjectService(node.parts.objects)
+        await objects.create_bucket(ADMIN, "bkt", deadline=soon())
+        await objects.put(ADMIN, "bkt", "k", BytesBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+        guests = {"AK": Credential(secret="secret", caller=ADMIN)}
+        credentials = ControlCredentials(meta.view, meta.freshness, node.parts.ring, guests)
+        server = S3Server(objects, credentials, CLOCK, GatewayOptions(port=0))
+        place = ServerAddress(endpoint=f"http://127.0.0.1:{await server.start()}", region="us-east-1")
+        keys, now = Keys(access_key="AK", secret_key="secret"), CLOCK.unix_ms() // 1_000
+        links = [
+            Signer("bkt").presign(Request(method="GET", key="k"), place, keys, unix_seconds=now, lasts_seconds=lasts)
+            for lasts in (600, 601)
+        ]
+
+        async def statuses() -> list[int]:
+            return [(await session.get(URL(link, encoded=True))).status for link in links]
+
+        try:
+            assert await statuses() == [200, 200]
+            context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=lambda *_: soon())
+            await shared_links.revoke(context, shared_links.id_of(links[0]), by="op")
+            assert await statuses() == [403, 200]
+        finally:
+            await server.stop(0.1)
+
+
+async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(shared_links, "REVOKED_MAX", 1)
+    async with dr_node(tmp_path) as node:
+        wall = ManualClock()
+        clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=wall.unix_ms)
+        context = SimpleNamespace(meta=node.parts.meta, clock=clock, deadline=lambda *_: soon())
+        with pytest.raises(InvalidArgument):
+            await shared_links.revoke(context, "http://s3/bkt/k", by="op")
+        for _ in range(2):
+            await shared_links.revoke(context, "a" * 24, by="op")
+        with pytest.raises(Busy):
+            await shared_links.revoke(context, "b" * 24, by="op")
+        wall.advance(shared_links.LINK_SECONDS_MAX + 3_601)
+        await shared_links.revoke(context, "b" * 24, by="op")

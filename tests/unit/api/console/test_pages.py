@@ -1,0 +1,228 @@
+"""The pages of data and operations, rendered from answers that a healthy test cluster never gives."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+import pytest
+from google.protobuf.descriptor import FieldDescriptor
+
+from dwd.api.console.frame import Frame
+from dwd.api.console.page import Arguments, Page, View
+from dwd.api.console.pages import (
+    buckets,
+    conflicts,
+    consensus,
+    events,
+    healing,
+    jobs,
+    objects,
+    placement,
+    regions,
+    settings,
+    shards,
+)
+from dwd.api.console.pages.downloads import attachment, download
+from dwd.api.console.pages.lists import ROWS
+from dwd.api.console.rendering import Renderer
+from dwd.api.console.rpc.api import Api, Fields
+from dwd.api.plugins.access import PREFIX, require_method
+from dwd.base.errors import Corrupt, DwError, Unavailable
+from dwd.features.audit import pages
+from dwd.features.backup import pages as backups
+from dwd.features.compliance import pages as compliance
+from dwd.features.runbooks import pages as runbooks
+from dwd.features.runbooks.api.lint import known_verbs
+from dwd.features.runbooks.library import shipped
+from dwd.meta.core.control.rows import Role
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, shards_pb2
+from tests.cli.samples import SampleNode
+from tests.fakes.manual_clock import ManualClock
+
+MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
+PAGES = {page.path: page for module in (*MODULES, compliance, pages, settings, shards) for page in module.PAGES}
+del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
+MARKUP = "\"'><script>**`<script>`**"
+NUMBERS = {"group": "3", "shard": "3", "record": "1042"}
+GIVEN = {
+    "HealStatusReply.pace": "auto",
+    "ListObjectVersionsReply.versioning": "enabled",
+    "RunbookStep.wants": "approval",
+    "JobInfo.state": "running",
+    "JobInfo.over": False,
+    "RunbookRun.over": False,
+    "QueryMetricsReply.start_unix_ms": 0,
+    "QueryMetricsReply.end_unix_ms": 9_000,
+}
+
+
+class Hostile(SampleNode):
+    """Has markup in every text."""
+
+    def _value(self, one: FieldDescriptor, depth: int) -> Any:
+        return MARKUP if one.type == FieldDescriptor.TYPE_STRING else super()._value(one, depth)
+
+
+@dataclass
+class Samples:
+    """Stands in for the admin API. `answers` go before the samples, and may be errors."""
+
+    node: Callable[[], SampleNode]
+    answers: dict[str, Any] = field(default_factory=dict)
+
+    async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
+        require_method(role, PREFIX + method)
+        answer = self.answers.get(method) or self.node().unary_unary(PREFIX + method)(None)
+        if isinstance(answer, DwError):
+            raise answer
+        return answer
+
+    call = look
+
+
+@pytest.fixture(scope="module")
+def renderer() -> Renderer:
+    known_verbs()  # imports the messages of every service
+    return Renderer()
+
+
+async def shown(renderer: Renderer, page: Page, api: Samples, role: Role = Role.ADMIN, **query: str) -> str:
+    names = [*re.findall(r"\{(\w+)\}", page.path), *({"bucket", "key"} & {*page.query})]
+    view = View(
+        api=cast("Api", api),
+        clock=ManualClock(),
+        peer=Peer(kind=PeerKind.OPERATOR, name="ann", node_id=None, expires_unix_ms=0),
+        role=role,
+        path=page.path,
+        arguments=Arguments({name: NUMBERS.get(name, MARKUP) for name in names} | query),
+    )
+    parts = {part.name: await Frame(renderer, ()).part(page, part, view) for part in page.parts}
+    values = await page.load(view) if page.load else {}
+    return str(await renderer.render(page.template, "page", values, view=view, parts=parts))
+
+
+@pytest.mark.parametrize("path", PAGES)
+async def test_page_escapes_every_text_and_bears_what_is_absent(renderer: Renderer, path: str) -> None:
+    for sparse in (False, True):
+        text = await shown(renderer, PAGES[path], Samples(lambda sparse=sparse: Hostile(given=GIVEN, sparse=sparse)))
+        assert "data-failure" not in text
+        assert "<script" not in text
+        assert "&lt;script&gt;" in text
+
+
+@pytest.mark.parametrize("path", PAGES)
+async def test_auditor_is_offered_nothing_that_changes_or_reads_contents(renderer: Renderer, path: str) -> None:
+    text = await shown(renderer, PAGES[path], Samples(lambda: Hostile(given=GIVEN)), Role.AUDITOR)
+    assert "data-failure" not in text
+    assert set(re.findall(r'name="action" value="(\w+)"', text)) <= {"prepare"}
+    assert not re.search(r' download |id="(upload|share)"|action="/ui/jobs/plan"', text)
+
+
+@pytest.mark.parametrize("path", [path for path, page in PAGES.items() if page.section and not page.load])
+async def test_page_of_the_menu_says_why_when_nothing_answers(renderer: Renderer, path: str) -> None:
+    def silent() -> SampleNode:
+        raise Unavailable("meta.no_leader", "control has no leader")
+
+    assert 'data-failure="meta.no_leader"' in await shown(renderer, PAGES[path], Samples(silent))
+
+
+async def test_group_without_a_leader_comes_first_among_thousands(renderer: Renderer) -> None:
+    groups = [consensus_pb2.RaftGroup(group=number, leader="a" * (number != 1_777)) for number in range(2_000)]
+    api = Samples(SampleNode, {"Consensus/RaftStatus": consensus_pb2.RaftStatusReply(groups=groups)})
+    first = re.findall(r'href="/ui/consensus/(\d+)"', await shown(renderer, PAGES["/ui/consensus"], api))
+    assert (first[0], len(first)) == ("1777", ROWS)
+    last = await shown(renderer, PAGES["/ui/consensus"], api, skip="999999")
+    assert "1,951 to 2,000 of 2,000" in last
+    assert 'rel="next"' not in last
+
+
+async def test_heat_map_keeps_the_hot_shard_when_it_leaves_others_out(renderer: Renderer) -> None:
+    every = [shards_pb2.ShardInfo(group=n, leader="n1", pressure=1.5 * (n == 1_777)) for n in range(2_000)]
+    api = Samples(SampleNode, {"Shards/ListShards": shards_pb2.ListShardsReply(shards=every)})
+    tiles = re.findall(r'class="level-(\d)" href="/ui/shards/(\d+)"', await shown(renderer, PAGES["/ui/shards"], api))
+    assert len(tiles) <= shards.TILES_MAX
+    assert ("4", "1777") in tiles
+
+
+async def test_buckets_are_listed_when_a_shard_does_not_answer(renderer: Renderer) -> None:
+    class Leaderless(Samples):
+        async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
+            if not fields.get("without_usage"):
+                raise Unavailable("meta.no_leader", "shard 3 has no leader")
+            return admin_pb2.ListBucketsReply(buckets=[admin_pb2.Bucket(name="holidays")])
+
+    text = html.unescape(await shown(renderer, PAGES["/ui/buckets"], Leaderless(SampleNode)))
+    assert "/ui/buckets/holidays" in text
+    assert "0 B" not in text
+
+
+def test_no_shipped_runbook_takes_a_secret_that_would_stand_in_an_address() -> None:
+    assert not [name for name, source in shipped().items() if re.search(r"secret: *true|type: *secret", source)]
+
+
+def test_drills_of_two_scenarios_share_the_times_of_one_graph() -> None:
+    def run(second: int, rto: float | None) -> drills_pb2.DrillRun:
+        return drills_pb2.DrillRun(began_unix_ms=second * 1_000, rto_seconds=rto)
+
+    graph = backups.drill_graph({"a": [run(1, 5), run(3, None)], "b": [run(2, 7)]}, "rto_seconds")
+    assert graph.unix_ms[1:-1] == [1_000, 2_000, 3_000]
+    assert [line.values[1:-1] for line in graph.lines] == [[5, None, None], [None, 7, None]]
+
+
+def test_forecast_goes_on_from_what_was_measured() -> None:
+    check = shards_pb2.ForecastCheck(unix_ms=40_000, forecast=9, actual=10)
+    graph = shards.forecast_graph(shards_pb2.ShardForecast(operations=11, ahead=[12], checks=[check]), 60, 100_000)
+    assert graph.unix_ms == [40_000, 100_000, 160_000]
+    assert [line.values for line in graph.lines] == [[10, 11, None], [9, 11, 12]]
+
+
+def test_sides_are_compared_by_line_unless_one_is_binary() -> None:
+    def side(preview: bytes) -> conflicts_pb2.ConflictSide:
+        return conflicts_pb2.ConflictSide(preview=preview)
+
+    assert conflicts.compared(side(b"a\nb"), side(b"a\nc")) == [(" ", "a"), ("-", "b"), ("+", "c")]
+    assert conflicts.compared(side(b"a"), side(b"\x89PNG\0")) == []
+
+
+@pytest.mark.parametrize(
+    ("key", "names"),
+    [
+        ('a/"x";\r\nSet-Cookie: y', "\"_x____Set-Cookie_ y\"; filename*=UTF-8''%22x%22%3B__Set-Cookie%3A%20y"),
+        ("é\u202egnp.exe", "\"__gnp.exe\"; filename*=UTF-8''%C3%A9_gnp.exe"),
+        ("a/..", "\"object\"; filename*=UTF-8''object"),
+    ],
+)
+def test_name_of_a_download_is_harmless(key: str, names: str) -> None:
+    assert attachment(key)["Content-Disposition"] == f"attachment; filename={names}"
+
+
+async def test_download_reads_one_chunk_ahead_and_stops_with_its_reader() -> None:
+    read: list[str] = []
+
+    async def replies() -> AsyncGenerator[Any, None]:
+        try:
+            yield admin_pb2.GetObjectReply(head=admin_pb2.Object(size=9))
+            for _ in range(9):
+                read.append("chunk")
+                yield admin_pb2.GetObjectReply(chunk=b"x")
+        finally:
+            read.append("closed")
+
+    reply = await download("key", replies())
+    assert reply.stream is not None
+    await reply.stream.aclose()
+    assert (reply.length, read) == (9, ["chunk", "closed"])
+
+
+async def test_download_is_an_error_when_its_first_bytes_cannot_be_read() -> None:
+    async def replies() -> AsyncGenerator[Any, None]:
+        yield admin_pb2.GetObjectReply(head=admin_pb2.Object(size=9))
+        raise Corrupt("blocks.unreadable", "too few fragments")
+
+    with pytest.raises(Corrupt):
+        await download("key", replies())

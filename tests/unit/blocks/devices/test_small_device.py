@@ -1,0 +1,274 @@
+"""Space deleted is space usable: devices that are filled, emptied and filled again, whatever their size."""
+
+from __future__ import annotations
+
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from dwd.base.blocks import Owner
+from dwd.base.checksum import crc32c
+from dwd.base.errors import DwError, NoSpace, NotFound
+from dwd.base.ids import BlockId, LayoutEpoch
+from dwd.base.units import GIB, MIB
+from dwd.blocks.devices.device import Device
+from dwd.blocks.devices.fragments import Purpose, PutFragment
+from dwd.blocks.devices.marker import format_device
+from dwd.blocks.devices.service import LocalFragments
+from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker
+from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
+from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.blocks.devices.volumes.index import FragmentIndex
+from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, live_share_min, sizes_of
+from dwd.blocks.devices.volumes.volumes import Volumes
+from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.runtime.clock import SystemClock
+from dwd.runtime.worker import Progress
+from dwd.testing.faulty_files import FaultyFiles
+from dwd.testing.files import MemoryFiles
+from tests.fakes.memory_blocks import CLUSTER, SeededRng
+from tests.fakes.small_files import SmallFiles
+
+FRAGMENT_BYTES = 1_500_000
+"""Of an object of 6 MB under rs-4-2."""
+CONTENT = os.urandom(FRAGMENT_BYTES)
+PROFILE = parse_profile("replica-2")
+LARGEST = os.urandom(4 * MIB)
+
+
+class SmallDevice:
+    """One device of so many bytes, with the workers that look after it. Use as an async context manager."""
+
+    def __init__(self, path: Path, capacity_bytes: int) -> None:
+        self.files = SmallFiles(path, capacity_bytes)
+        self.path, self.clock, self.pool = path / "device", SystemClock(), ThreadPoolExecutor(2)
+        self.here = LocalFragments(self.clock)
+        self.compaction = CompactionWorker(self.here, lambda *_: None)
+        self.index = IndexWorker(self.here)
+        self.stored: dict[int, bytes] = {}
+        self._next = 0
+
+    async def __aenter__(self) -> SmallDevice:
+        self.marker = format_device(self.files, self.path, CLUSTER, SeededRng(1))
+        await self.start()
+        return self
+
+    async def start(self) -> None:
+        self.device = Device(
+            files=self.files,
+            path=self.path,
+            marker=self.marker,
+            pool=self.pool,
+            clock=self.clock,
+            on_failed=lambda _, error: pytest.fail(str(error)),
+        )
+        await self.device.open()
+        self.here.add(self.device)
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.here.close()
+        self.pool.shutdown()
+
+    async def put(self, content: bytes, purpose: Purpose = Purpose.CLIENT) -> int:
+        self._next += 1
+        self.device._looked_at = float("-inf")
+        await self.device.put([fragment(self.device, self._next, content, purpose)])
+        self.stored[self._next] = content
+        return self._next
+
+    async def fill(self, content: bytes, purpose: Purpose = Purpose.CLIENT) -> int:
+        """Until it takes no more; how many."""
+        count = 0
+        while True:
+            try:
+                await self.put(content, purpose)
+            except NoSpace:
+                return count
+            count += 1
+
+    async def delete(self, numbers: list[int]) -> None:
+        await self.device.delete([key(number) for number in numbers])
+        for number in numbers:
+            del self.stored[number]
+
+    async def settle(self) -> None:
+        """Run the workers until they find nothing to do."""
+        for _ in range(2_000):
+            self.device._looked_at = float("-inf")
+            _ = await self.index.work()
+            if await self.compaction.work() is Progress.IDLE:
+                return
+        raise AssertionError("compaction never ends")
+
+    async def check(self) -> None:
+        for number, content in self.stored.items():
+            assert bytes((await self.device.get(key(number), 0, len(content))).content) == content
+
+
+def key(number: int) -> FragmentKey:
+    return FragmentKey(BlockId(number.to_bytes(16)), 0)
+
+
+def fragment(device: Device, number: int, content: bytes, purpose: Purpose) -> PutFragment:
+    crc = crc32c(content)
+    head = encode_head(
+        key=key(number),
+        profile=PROFILE,
+        block_length=len(content),
+        block_crc32c=crc,
+        length=len(content),
+        partition=0,
+        layout_epoch=LayoutEpoch(1),
+        owner=Owner(bucket="b", key="k"),
+        pages=page_checksums(content),
+    )
+    return PutFragment(
+        device=device.id, key=key(number), layout_epoch=LayoutEpoch(1), head=head, content=content, purpose=purpose
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "capacity", [128 * MIB, 255 * 10**6, pytest.param(GIB, marks=pytest.mark.campaign)], ids=["128M", "255MB", "1G"]
+)
+async def test_a_device_that_became_full_takes_as_much_again_once_it_is_emptied(tmp_path: Path, capacity: int) -> None:
+    async with SmallDevice(tmp_path, capacity) as small:
+        first = await small.fill(CONTENT)
+        assert first * FRAGMENT_BYTES > 0.75 * capacity, "most of a small device is for data"
+        for keep in (11, 7, 1):
+            numbers = sorted(small.stored)
+            await small.delete([n for n in numbers if n % keep or keep == 1])
+            left = len(small.stored)
+            await small.settle()
+            more = await small.fill(CONTENT)
+            assert left + more >= 0.95 * first, f"{left} stayed and {more} came, where {first} had room"
+            await small.check()
+
+
+@pytest.mark.slow
+async def test_a_full_device_takes_repairs_and_the_room_for_compaction_is_left_to_it(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, 255 * 10**6) as small:
+        await small.fill(CONTENT)
+        repaired = await small.fill(CONTENT, Purpose.REPAIR)
+        assert repaired >= 2, "healing goes on where clients are refused"
+        available, _ = small.files.free_bytes(tmp_path)
+        assert available >= 16 * MIB, "and a volume can still be compacted"
+        await small.delete([n for n in small.stored if n % 10 < 4])  # six of ten live in each volume
+        more = 0
+        for _ in range(10):  # what is given back follows what is used
+            await small.settle()
+            more += await small.fill(CONTENT)
+        assert more >= 50, "of sixty that were deleted"
+        await small.check()
+
+
+async def test_the_last_megabytes_are_used_when_a_whole_step_does_not_fit_any_more(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        small.device._options = small.device._options.__class__(reserve_share=0.0)
+        small.device.space._sizes = small.device._options.sizes
+        await small.fill(CONTENT)
+        available, _ = small.files.free_bytes(tmp_path)
+        assert available < 2 * FRAGMENT_BYTES
+
+
+async def test_what_was_written_before_a_restart_is_given_back_after_it(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        first = await small.fill(LARGEST)
+        await small.here.close()
+        await small.start()
+        await small.delete(sorted(small.stored)[1:])
+        await small.settle()
+        assert await small.fill(LARGEST) >= first - 1
+        await small.check()
+
+
+@pytest.mark.parametrize(
+    ("total", "volume", "clients", "repair"),
+    [
+        (128 * MIB, 16 * MIB, 20 * MIB, 16 * MIB),
+        (GIB, 32 * MIB, 72 * MIB, 40 * MIB),
+        (1024 * GIB, GIB, int(0.05 * 1024 * GIB), int(0.01 * 1024 * GIB)),
+    ],
+)
+def test_pieces_and_reserves_are_scaled_to_the_device(total: int, volume: int, clients: int, repair: int) -> None:
+    sizes = sizes_of(total, volume_bytes=GIB, allocate_bytes=64 * MIB, reserve_share=0.05)
+    assert (sizes.volume_bytes, sizes.clients, sizes.repair) == (volume, clients, repair)
+    assert sizes.allocate_bytes <= 64 * MIB
+
+
+def test_volumes_are_compacted_sooner_the_less_is_free() -> None:
+    assert live_share_min(1_000, 100) == live_share_min(200, 100) == LIVE_SHARE
+    assert LIVE_SHARE < live_share_min(150, 100) < LIVE_SHARE_SHORT
+    assert live_share_min(100, 100) == live_share_min(0, 100) == LIVE_SHARE_SHORT
+    assert live_share_min(0, 0) == LIVE_SHARE
+
+
+FEW = os.urandom(70_000)
+VOLUMES = Path("/volumes")
+
+
+async def test_nothing_is_lost_or_comes_back_when_the_power_goes_at_any_step_of_sealing_and_compacting() -> None:
+    steps, ended = 0, False
+    while not ended:
+        memory = MemoryFiles()
+        memory.make_directory(VOLUMES)
+        with ThreadPoolExecutor(1) as pool:
+            files = FaultyFiles(memory)
+            volumes = await opened(files, pool)
+            for number in range(8):
+                await volumes.put([framed(number)])
+            await volumes.delete([key(number) for number in range(0, 8, 2)])
+            files.steps = steps
+            try:
+                segment = await sparse_volume(volumes, live_share_min=LIVE_SHARE_SHORT)
+                assert segment == 1, "the newest volume was sealed"
+                await compact(volumes, segment)
+                await volumes.put([framed(8)])
+                ended = True
+            except DwError:
+                pass
+            files.steps, files.dead = None, True
+            await volumes.close()
+            memory.power_loss(SeededRng(steps))
+            again = await opened(FaultyFiles(memory), pool)
+            for number in range(1, 8, 2):
+                assert bytes((await again.read(key(number), 0, len(FEW)))[1]) == FEW, (steps, number)
+            for number in range(0, 8, 2):
+                with pytest.raises(NotFound):
+                    await again.read(key(number), 0, 1)
+            await again.put([framed(9)])
+            await again.close()
+        steps += 1
+    assert steps > 10
+
+
+async def opened(files: FaultyFiles, pool: ThreadPoolExecutor) -> Volumes:
+    """From the volumes alone."""
+    volumes = Volumes(
+        files=files,
+        directory=VOLUMES,
+        journal=bytes(16),
+        index=FragmentIndex(":memory:", bytes(16)),
+        pool=pool,
+        volume_bytes=1 << 20,
+        allocate_bytes=1 << 17,
+    )
+    _ = await volumes.open("test", lambda _: None)
+    return volumes
+
+
+def framed(number: int) -> tuple[FragmentKey, bytes, bytes]:
+    head = encode_head(
+        key=key(number),
+        profile=PROFILE,
+        block_length=len(FEW),
+        block_crc32c=crc32c(FEW),
+        length=len(FEW),
+        partition=0,
+        layout_epoch=LayoutEpoch(1),
+        owner=Owner(bucket="b", key="k"),
+        pages=page_checksums(FEW),
+    )
+    return key(number), head, FEW

@@ -1,0 +1,343 @@
+"""A restored cluster is the cluster that was lost, and says how far it is from that."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.formats.classification import (
+    Classification,
+    DataClass,
+    Hold,
+    decode_classification,
+    encode_classification,
+)
+from dwd.base.formats.compliance import Framework
+from dwd.base.ids import ClusterId, JobId, Stamp
+from dwd.base.json_form import to_json
+from dwd.base.settings.frameworks import frameworks_of
+from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
+from dwd.features.alerting.channels.store import ChannelStore
+from dwd.features.alerting.engine.core.values import RuleOverride
+from dwd.features.alerting.engine.store import EngineStore
+from dwd.features.audit.siem.core.sinks import Cursor, Sink, SinkKind
+from dwd.features.audit.siem.store import SinkStore
+from dwd.features.backup.capture import tree_builder
+from dwd.features.backup.capture.policies import set_policy
+from dwd.features.backup.capture.policy_cursors import policy_cursors
+from dwd.features.backup.capture.scope_watcher import ScopeWatcher
+from dwd.features.backup.capture.shipper import Shipper
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.catalogue.entries import Policy, Repo, policies, repos
+from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.control import save_control
+from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.timetable import Timetable
+from dwd.features.backup.maintenance.repo_scan import RepoScan
+from dwd.features.backup.maintenance.status import schedule_maintenance
+from dwd.features.backup.restore import progress
+from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec, BootstrapWorker
+from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.history import record_of
+from dwd.features.backup.schedules import schedules
+from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
+from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.meta.core.control.commands import CreateAccessKey, CreateUser
+from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
+from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.net.keys.access_keys import encrypt_secret, new_access_key
+from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
+from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
+from dwd.objects.values import ObjectHeaders
+from tests.fakes.dr_node import dr_node
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.regions import later
+from tests.fakes.restore_site import OWNER, Site, kinds_of
+from tests.job_harness.on_real_node import kill_at_each_change
+
+HOOK, SECRETS = Channel(name="hook", kind=Kind.WEBHOOK), Secrets(url="https://hook.example/x", key="k")
+SINK = Sink(name="siem", kind=SinkKind.SPLUNK, endpoint="https://siem.example:8088", cursor=Cursor(next=900))
+TUNING = RuleOverride(rule="NodeFull", threshold=0.5)
+SETTINGS = {"audit.objects@bucket/photos": "writes", "compliance.hipaa@bucket/photos": "on", "survival.goal": "zone"}
+
+
+def channels(site: Site) -> ChannelStore:
+    return ChannelStore(meta=site.meta, clock=CLOCK, ring=site.parts.ring)
+
+
+def register(site: Site) -> GrantStore:
+    return GrantStore(meta=site.meta, clock=CLOCK, ring=site.parts.ring)
+
+
+async def restored(site: Site, repo: str = ORIGIN, **arguments: str) -> JobId:
+    await site.proof(job := await site.node.start("backup.restore", repo=repo, accounts="true", **arguments))
+    return job
+
+
+@pytest.fixture
+async def lost(site: Site) -> Site:
+    await channels(site).add(HOOK, SECRETS, replace=False)
+    await site.parts.records("siem.sink", Sink).put(SINK.name, SINK, secret=b"token")
+    await EngineStore(site.meta, CLOCK, CLOCK.unix_ms).change(lambda draft: draft.tunings.update({TUNING.rule: TUNING}))
+    edits = tuple(SettingEdit(key=key, value=value) for key, value in SETTINGS.items())
+    await site.meta.control(ChangeSettings(edits=edits, by="op"), deadline=soon())
+    await set_policy(site.parts, "all", Policy(repo="vault"), Timetable(cron="daily"), by="op")
+    await schedule_maintenance(site.parts, "vault", "prune", "daily", by="op")
+    await site.put("k", b"1")
+    return site
+
+
+@pytest.fixture
+async def new(tmp_path: Path, site: Site) -> AsyncIterator[Site]:
+    """Knows the repository as `dwd init --from-backup` leaves it."""
+    async with dr_node(tmp_path / "new", kinds_of, cluster=ClusterId("f" * 32)) as node:
+        kept = await repos(site.parts).find("vault")
+        assert kept
+        origin = Repo(location=kept.value.location, read_only=True)
+        await repos(node.parts).put(ORIGIN, origin, secret=repos(site.parts).secret(kept))
+        yield Site(node)
+
+
+async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_over(lost: Site, new: Site) -> None:
+    old_row = lost.meta.view.bucket("photos")
+    assert old_row
+    grant = Grant(id="1", bucket="photos", person="ann", role=GrantRole.READER, purpose=next(iter(Purpose)))
+    await register(lost).grants.put(grant.name, replace(grant, bucket_created=old_row.created))
+    await register(lost).grants.put("photos/eve/2", replace(grant, person="eve", bucket_created=old_row.created - 1))
+    await lost.meta.control(SetBucketDocument(bucket="photos", kind="new-kind", document=b"x"), deadline=soon())
+    await lost.meta.control(SetRecord(path="audit.anchor/far", body=b"{}"), deadline=soon())
+    await lost.back_up()
+    ledger = EngineStore(new.meta, CLOCK, CLOCK.unix_ms)
+    await ledger.change(lambda draft: draft.next_number("alert"))
+
+    tasks = "\n".join((await record_of(new.parts, await restored(new))).remaining)
+
+    topology, row = new.meta.view.topology(), new.meta.view.bucket("photos")
+    assert row
+    assert frameworks_of(topology, "photos") == {Framework.HIPAA}
+    assert (topology.setting("audit.objects@bucket/photos"), topology.setting("survival.goal")) == ("writes", "")
+    assert new.meta.view.documents("photos")["new-kind"] == b"x"
+    assert (await ledger.read()).tunings == {TUNING.rule: TUNING}
+    assert register(new).grants.known() == {grant.name: replace(grant, bucket_created=row.created)}
+    assert all(words in tasks for words in ("take-over origin", "SIEM sink (1)", "survival.goal was zone", "anchor"))
+    sinks = SinkStore(new.meta, CLOCK, new.parts.ring)
+    assert (await channels(new).all(), await sinks.all(), schedules(new.parts).known(new.meta.view)) == ((), [], ())
+    assert "alert channel (1)" in next(progress.status_lines(new.parts))
+
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert "dwctl backup repo schedule vault prune 'daily'" in ended.result, ended.error
+    assert await channels(new).open("hook") == (HOOK, SECRETS)
+    sink = await sinks.find("siem")
+    assert (sink.value.endpoint, sink.value.cursor.next, sinks.secret(sink)) == (SINK.endpoint, 1, "token")
+    assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
+    assert [kept.name async for kept in schedules(new.parts).each()] == ["backup/all"]
+    (first,) = (await new.parts.jobs().page(over=True, kind="backup.run", limit=9, deadline=soon())).jobs
+    assert (await new.node.ended(first.job)).state is JobState.DONE
+    assert not list(progress.status_lines(new.parts))
+    assert (await lost.node.run("backup.run", policy="all")).error_code == "repository.not_owner"
+
+
+async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_here(lost: Site, new: Site) -> None:
+    def held(name: str) -> SetRecord:
+        holds = (Hold(name=name, data_class=DataClass.PHI, everywhere=True),)
+        return SetRecord(path="classes/*", body=encode_classification(Classification(holds=holds)))
+
+    await lost.meta.control(held("old case"), deadline=soon())
+    await new.meta.control(held("new case"), deadline=soon())
+    await lost.delete("k")
+    await lost.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    await lost.back_up()
+    await restored(new)
+    (row,) = new.meta.view.records("classes/*")
+    assert {hold.name for hold in decode_classification(row.body).holds} == {"old case", "new case"}
+    assert frameworks_of(new.meta.view.topology(), "photos") == {Framework.HIPAA}
+
+
+@pytest.mark.slow
+async def test_take_over_goes_on_when_its_runner_is_killed_at_each_change(
+    lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await lost.back_up()
+    await restored(new)
+    kills = kill_at_each_change(monkeypatch, new.node, "backup.take_over")
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+    assert "vault prune" in ended.result, ended.error
+    assert ended.attempts >= len(kills) - 1 > 30
+    assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
+    assert await channels(new).all() == (HOOK,)
+
+
+async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site, new: Site, tmp_path: Path) -> None:
+    await policies(site.parts).put("all", policy := Policy(repo="vault", continuous=True))
+    await site.back_up()
+    await site.put("k", b"1")
+    track = await policy_cursors(site.parts).find("all")
+    assert track
+    await Shipper(site.parts, "all", policy, track.value).ship(Stamp(0))
+    ((folder, end),) = (await repo_lock.claims(site.parts, "vault")).shipped.items()
+    await restored(new, backup="b1")
+
+    ended = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert f"policy all in vault ends at {time_of(Stamp(end))}" in ended.result, ended.error
+    next((tmp_path / "vault" / folder).glob("0*/*")).unlink()
+    scan = RepoScan(await open_named(new.parts, "vault"))
+    await scan.take({}, await repo_lock.archive_stamps(new.parts, "vault"))
+    assert "the archive after b1" in "".join(scan.findings.values())
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
+    site: Site, new: Site, tmp_path: Path, is_lost: bool
+) -> None:
+    await policies(site.parts).put("all", policy := Policy(repo="vault", continuous=True))
+    await site.back_up()
+    track = await policy_cursors(site.parts).find("all")
+    assert track
+    shipper = Shipper(site.parts, "all", policy, track.value)
+    for key in "ab":
+        await site.put(key, b"1")
+        await shipper.ship(Stamp(0))
+    if is_lost:
+        max((tmp_path / "vault").glob("archive/all/*/0*/*")).unlink()
+
+    restore = await new.node.run("backup.restore", repo=ORIGIN, accounts="true")
+    take_over = await new.node.run("backup.take_over", repo=ORIGIN)
+
+    assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
+    assert "older copy" in restore.result
+    scan = RepoScan(await open_named(new.parts, "vault"))
+    await scan.take({})
+    assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
+
+
+async def test_plan_warns_when_the_target_has_dropped_the_newest_backup(site: Site, tmp_path: Path) -> None:
+    for _ in range(2):
+        await site.back_up()
+    assert "HAS LOST" not in await site.plan()
+    max((tmp_path / "vault").glob("manifests/*")).unlink()
+    assert "HAS LOST" in await site.plan()
+
+
+async def test_connect_resumes_channels_and_leaves_the_repository_alone(lost: Site, new: Site) -> None:
+    await lost.back_up()
+    await restored(new, connect="true")
+    assert (await channels(new).all(), await policies(new.parts).find("all")) == ((HOOK,), None)
+    await later()
+    await lost.back_up()
+    with pytest.raises(SafetyRefused, match="has written"):
+        await new.node.start("backup.take_over", repo=ORIGIN)
+    assert not (await new.node.run("backup.take_over", discard="true")).error
+    assert not list(progress.status_lines(new.parts))
+
+
+async def test_bucket_is_guarded_when_it_is_restored_under_another_name(lost: Site) -> None:
+    await policies(lost.parts).put("all", Policy(repo="vault", scope=Scope(bucket="photos")))
+    await lost.back_up()
+    await lost.restore(bucket="photos", to_bucket="copy")
+    assert frameworks_of(lost.meta.view.topology(), "copy") == {Framework.HIPAA}
+
+
+async def test_backup_of_an_earlier_release_is_restored_and_says_what_it_lacks(
+    lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def earlier_form(value: object) -> bytes:
+        fields = json.loads(to_json(value))
+        if "local_settings" in fields:
+            del fields["local_settings"], fields["records"], fields["deleted_buckets"], fields["buckets"][0]["settings"]
+        return json.dumps(fields).encode()
+
+    monkeypatch.setattr(tree_builder, "to_json", earlier_form)
+    await lost.back_up()
+    assert "holds no alert channels" in (await new.node.ended(await restored(new))).result
+    assert await new.get("k") == b"1"
+
+
+async def test_archive_follows_records_but_not_their_progress_or_damage(lost: Site) -> None:
+    watcher = ScopeWatcher(lost.parts, Scope())
+    await watcher.look()
+    before = watcher.control
+    await lost.parts.records("siem.sink", Sink).put(SINK.name, replace(SINK, cursor=Cursor(next=901)))
+    await watcher.look()
+    assert watcher.control == before
+    await channels(lost).remove("hook")
+    await lost.meta.control(SetRecord(path="schedule/bad", body=b"\xff"), deadline=soon())
+    await watcher.look()
+    assert before != watcher.control == await save_control(lost.parts, Scope())
+    assert watcher.control.records
+    assert "the damaged record schedule/bad" in watcher.control.records.left_out
+
+
+async def test_drill_serves_by_no_saved_key_or_policy(lost: Site, new: Site) -> None:
+    key = new_access_key()
+    for command in (
+        CreateUser(name="ann"),
+        CreateAccessKey(access_key=key.id, user="ann", sealed_secret=encrypt_secret(lost.parts.ring, key)),
+        SetBucketDocument(bucket="photos", kind="policy", document=b"{}"),
+    ):
+        await lost.meta.control(command, deadline=soon())
+    await lost.back_up()
+    await restored(new, drill="true")
+    assert (new.meta.view.access_key(key.id).key, dict(new.meta.view.documents("photos"))) == (None, {})
+    assert (await new.get("k"), await channels(new).all()) == (b"1", ())
+
+
+async def test_encryption_options_come_back(site: Site, new: Site) -> None:
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
+    named, options = Encryption(mode=EncryptionMode.NAMED_KEY, named_key="legal"), EncryptionOptions(bucket_key=True)
+    await site.objects.set_bucket_at_rest(OWNER, "photos", encryption=named, options=options, deadline=soon())
+    await site.put("k", b"1", headers=ObjectHeaders(kms=KmsOptions(context="e30=")))
+    await site.back_up()
+    await restored(new)
+    found = await new.objects.head(OWNER, "photos", "k", deadline=soon())
+    assert found.headers.kms == KmsOptions(context="e30=", bucket_key=True)
+    assert new.objects.known_document("photos", ENCRYPTION_OPTIONS) == encode_options(options)
+
+
+async def test_named_key_stays_disabled_when_an_older_backup_is_restored(site: Site, new: Site) -> None:
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
+    await site.back_up()
+    await site.meta.control(SetNamedKeyState(name="legal", standing=Standing.DISABLED), deadline=soon())
+    await site.back_up()
+    assert "legal was disabled later" in (await new.node.ended(await restored(new, backup="b1"))).result
+    row = new.meta.view.named_key("legal")
+    assert row
+    assert row.standing is Standing.DISABLED
+
+
+async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Site, fresh: Site) -> None:
+    await site.put("k", b"1")
+    await site.back_up()
+    parts, order = (
+        fresh.parts,
+        BootstrapSpec(location="/x", secret=b"s", arguments={"repo": ORIGIN, "at": "latest"}, nodes=9),
+    )
+    founder = BootstrapWorker(parts, order, lambda: None)
+    await founder.work()
+    assert "has 9 nodes" in progress.why_not_ready(parts)
+    assert list(progress.status_lines(parts)) == [f"restore: {progress.why_not_ready(parts)}"]
+    (pending,) = progress.pendings(parts).known(fresh.meta.view)
+    await progress.pendings(parts).put(ORIGIN, replace(pending.value, begun=True))
+    await fresh.restore(bucket="photos", to_bucket="beside")
+    assert "`dwctl restore origin --at latest`" in progress.why_not_ready(parts)
+
+    async with fresh.halted_restore() as job:
+        assert "restore objects" in progress.why_not_ready(parts)
+        with pytest.raises(Conflict, match="not complete"):
+            await fresh.node.start("backup.take_over", repo="vault")
+    await fresh.proof(job)
+
+    assert (progress.why_not_ready(parts), list(progress.status_lines(parts))) == ("", [])

@@ -1,0 +1,95 @@
+"""The self-tests of classes and cryptography: each finds its refusal, and notices when there is none."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
+from dwd.base.units import DAY_MS
+from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, KeyAges
+from dwd.features.compliance.classification.rotations import note_rotation
+from dwd.features.compliance.enforcement.checks.classes import ClassChecks
+from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks
+from dwd.meta.core.control.commands import CreateAccessKey
+from dwd.meta.jobs.kinds import JobPlan
+from dwd.net.middleware.request import Interface, Request
+from dwd.net.pki.renewal import Life
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.meta_group import CLUSTER
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.object_node import ObjectNode
+from tests.unit.features.compliance.classification.acting import Job, hold, keys, label, refused, setting
+
+SCOPE = Scope(framework=Framework.SOC2, bucket="bkt")
+
+
+async def test_self_tests_of_writes_pass_only_while_the_screen_refuses(node: ObjectNode) -> None:
+    checks = ClassChecks(view=node.meta.view, objects=node.context)
+    await label(node, "internal", "in/")
+    for attempt in (checks.classification, checks.card_numbers):
+        with pytest.raises(NotRefused):
+            await attempt(SCOPE)
+    await setting(node, "compliance.soc2")
+    await setting(node, "compliance.pci")
+    assert all(["refused" in await attempt(SCOPE) for attempt in (checks.classification, checks.card_numbers)])
+    assert await keys(node) == []
+
+    await label(node, "pci")
+    assert "every key has a class" in await checks.classification(SCOPE)
+    found = await checks.outside_pci(SCOPE)
+    assert found is not None
+    assert found.state is State.NOT_APPLICABLE
+
+
+async def test_retention_applies_once_a_class_keeps_something(
+    node: ObjectNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    checks = ClassChecks(view=node.meta.view, objects=node.context)
+    assert await checks.keeping(SCOPE) is not None
+    await label(node, "phi", tag=("kind", "chart"))
+    await hold(node, "phi")
+    assert await checks.keeping(SCOPE) is None
+    assert "refused" in await checks.retention(SCOPE)
+    assert "refused" in await checks.disposal(SCOPE)
+    monkeypatch.setattr("dwd.features.compliance.enforcement.checks.classes.require_deletable", lambda *_: None)
+    with pytest.raises(NotRefused):
+        await checks.retention(SCOPE)
+
+
+async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(node: ObjectNode) -> None:
+    clock = ManualClock()
+    clock.advance(CLOCK.monotonic())
+    ages = KeyAges(node.meta, clock, lambda: Life(begins_unix_ms=0, ends_unix_ms=90 * DAY_MS))
+    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
+    sealed = node.ring.seal(b"secret", context=b"OLD")
+    await node.meta.control(CreateAccessKey(access_key="OLD", user="u", sealed_secret=sealed), deadline=soon())
+    request = Request(door=Interface.S3, credential="OLD", bucket="bkt")
+    clock.set_unix_ms(CLOCK.unix_ms() + 731 * DAY_MS)
+    assert [one.kind for one in ages.oldest() if one.too_old] == ["keyring", "access key"]
+    ages.check(request)
+
+    await setting(node, "compliance.iso27001@bucket/bkt")
+    for door in (Interface.S3, Interface.POSTGRES):
+        with refused(KEY_TOO_OLD):
+            ages.check(replace(request, door=door))
+    assert "refused" in await checks.key_age(SCOPE)
+    job = Job(JobPlan(steps=(), lines=()), {})
+    job.node = node
+    await note_rotation(job, clock)
+    found = await checks.old_keys(SCOPE)
+    assert found is not None
+    assert "access key OLD" in found.why
+    clock.set_unix_ms(CLOCK.unix_ms() + 364 * DAY_MS)
+    ages.check(request)
+
+
+async def test_self_test_of_algorithms_notices_a_weak_suite(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    ages = KeyAges(node.meta, CLOCK, lambda: Life(begins_unix_ms=0, ends_unix_ms=0))
+    checks = CryptoChecks(ages=ages, cluster=CLUSTER, clock=CLOCK, signature_v2=False, elsewhere=lambda _: None)
+    assert "refused" in await checks.algorithms(SCOPE)
+    assert await replace(checks, signature_v2=True).weak_signatures(SCOPE) is not None
+    monkeypatch.setattr("dwd.net.http.tls.TLS_SUITES", "ECDHE")
+    with pytest.raises(NotRefused):
+        await checks.algorithms(SCOPE)

@@ -1,0 +1,37 @@
+"""A new protection names the regions in which it may not be in force yet."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from dwd.base.regions import RegionState
+from dwd.features.compliance.classification.api import servicer
+from dwd.features.compliance.classification.classifier import Classifier
+from dwd.pb.admin.v1 import classes_pb2 as pb
+from tests.fakes.regions import BUCKET
+from tests.sim.regions.nemesis import Nemesis
+from tests.sim.regions.site import Site
+from tests.unit.regions.conflicts.test_retention import lose
+from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, in_two_regions
+
+
+@pytest.mark.slow
+@in_two_regions
+async def test_hold_warns_of_a_cut_off_region_and_reaches_a_paused_one(eu: Site, us: Site, net: Nemesis) -> None:
+    context: Any = SimpleNamespace(meta=eu.meta, clock=eu.clock, regions=eu.parts, deadline=eu.soon)
+    classes = servicer.DataClassesServicer(context)
+    label = pb.ClassifyRequest(bucket=BUCKET, label=pb.ClassLabel(data_class="internal"))
+    hold = pb.PlaceLegalHoldRequest(name="case", data_class="internal", reason="a lawsuit")
+    await lose(us, net, RegionState.PAUSED)
+    with patch.object(servicer, "peer_of", return_value="ann"):
+        assert not (await classes.Classify(label, context)).warnings
+        (warning,) = (await classes.PlaceLegalHold(hold, context)).warnings
+    assert "can still be deleted in us" in warning
+    net.heal(eu, us)
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert (await Classifier(us.context).classified(BUCKET))[BUCKET].holds

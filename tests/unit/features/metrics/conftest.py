@@ -1,0 +1,16 @@
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from tests.fakes.history_node import HistoryNode
+
+
+@pytest.fixture
+async def node(tmp_path: Path) -> AsyncIterator[HistoryNode]:
+    made = HistoryNode(tmp_path / "metrics.sqlite")
+    await made.local.begin()
+    yield made
+    made.archive.close()

@@ -1,0 +1,3 @@
+from tests.fakes.sql_worker import sql
+
+__all__ = ["sql"]

@@ -1,0 +1,249 @@
+"""CSV as people and programs save it gives the rows of the clean file, or an error with the option that settles it."""
+
+from __future__ import annotations
+
+import csv
+import datetime as dt
+import gzip
+import io
+from decimal import Decimal
+from random import Random  # noqa: TID251 - it has a fixed seed
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer
+from tests.fakes.sql_in_process import InProcess
+from tests.fakes.sql_worker import Sql
+
+CLEAN = "city,price\nKöln €,1234.5\nLyon,7\n"
+SAVED = {
+    "mark": CLEAN.encode("utf-8-sig"),
+    "utf-16": CLEAN.replace(",", "\t").encode("utf-16"),
+    "utf-16 without mark": CLEAN.encode("utf-16-be"),
+    "mixed ends": "city,price\r\nKöln €,1234.5\nLyon,7\r".encode(),
+    "german": "city;price\nKöln €;1.234,50\nLyon;7".encode(),
+    "thousands": CLEAN.replace("1234.5", '"1,234.5"').encode(),
+    "spaced": "price, city\n1234.5, Köln €\n7, Lyon".encode(),
+    "spaced but for quotes": 'price, city\n1234.5, Köln €\n7,"Lyon"'.encode(),
+    "sep": ("sep=:\n" + CLEAN.replace(",", ":")).encode(),
+    "title": ("Prices\n\n" + CLEAN).encode(),
+    "padded title": ("Prices,\n,\n" + CLEAN).encode(),
+    "empty rows": CLEAN.replace("\n", '\n,\n  \n"",""\n\n').encode(),
+    "empty columns": CLEAN.replace("\n", ",,\n").encode(),
+    "joined": CLEAN.replace("Lyon", "city,price\nLyon").encode(),
+    "reordered": "Price,City\n1234.5,Köln €\n7,Lyon\n\x1a".encode(),
+}
+
+
+def test_files_of_one_pattern_may_be_saved_in_any_way(sql: Sql) -> None:
+    files = {f"b/{name}.csv": data for name, data in SAVED.items()}
+    files["b/windows.csv.gz"] = gzip.compress(CLEAN.encode("cp1252"))
+    empty = {"b/0.csv": b"", "b/1.csv": b"city,price", "b/2.csv": b"\r\n"}
+    found = sql.run("FROM read('b/*', encoding => 'Windows-1252', filename => true)", files=files | empty).rows
+    assert sorted(found) == sorted([*row, f"dwd://{key}"] for key in files for row in (("Köln €", 1234.5), ("Lyon", 7)))
+
+
+def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
+    expected = {
+        "4 -7": ("BIGINT", 4),
+        "007 1": ("VARCHAR", "007"),
+        "0x10 1": ("VARCHAR", "0x10"),
+        "12E3 1": ("VARCHAR", "12E3"),
+        "#N/A 4": ("VARCHAR", "#N/A"),
+        "9223372036854775808 1": ("HUGEINT", 2**63),
+        "9007199254740993 0.5": ("DECIMAL(38,18)", Decimal(2**53 + 1)),
+        "0.30000000000000004 1e-05": ("DOUBLE", 0.1 + 0.2),
+        "(0.49) 1.5-": ("DOUBLE", -0.49),
+        "5-Jan-2024 6-FEB-2024": ("DATE", dt.date(2024, 1, 5)),
+        "F T": ("VARCHAR", "F"),
+        "NO NO": ("VARCHAR", "NO"),
+        "TRUE false": ("BOOLEAN", True),
+        "1.2.10 1.3.11": ("VARCHAR", "1.2.10"),
+        "192.168.100.200 192.168.100.201": ("VARCHAR", "192.168.100.200"),
+        "01/02/2024 13/02/2024": ("DATE", dt.date(2024, 2, 1)),
+        "01/02/2024 1/13/2024": ("DATE", dt.date(2024, 1, 2)),
+        "2024-01-01T10:00+02:00 2024-01-01": ("TIMESTAMP WITH TIME ZONE", dt.datetime(2024, 1, 1, 8, tzinfo=dt.UTC)),
+    }
+    rows = [expected, *zip(*map(str.split, expected), strict=True)]
+    files = InProcess({"b/t.csv": "\n".join(map(",".join, rows)).encode()})
+    first, _ = files.run("FROM read('b/*', header => true)")
+    assert {name: (kind, one) for (name, kind), one in zip(files.columns.items(), first, strict=True)} == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("data", "said", "option", "last"),
+    [
+        (b"a,b\n1,x\n2,y,z\n", "line 3", "ignore_errors => true", (1, "x")),
+        (b"Title\n\na,b\n1,x\n \n2\n", "line 6", "null_padding => true", (2, None)),
+        (b"a,b\n1,x\n# end\n", "line 3", "comment => '#'", (1, "x")),
+        (b'a,b\n1,"x\n2,y\n', "line 2", "quote => ''", (2, "y")),
+        (b"a,b\n1,\x80\n", "line 2", "encoding => 'windows-1252'", (1, "€")),
+        (b"a\n3/4/2026\n", "column 'a'", "dateformat => '%d/%m/%Y'", (dt.date(2026, 4, 3),)),
+        (b"a\n13/04/26\n", "column 'a'", "dateformat => '%d/%m/%y'", (dt.date(2026, 4, 13),)),
+        (b"a;b\nx;1.234\n", "column 'b'", "decimal_separator => ','", ("x", 1234)),
+        (b'a,b\nx,"1,2"\n', "column 'b'", "types => {'b': 'VARCHAR'}", ("x", "1,2")),
+        (b"name,2023\nx,4\n", "line 1", "header => true", ("x", 4)),
+        (b"x,,y\na,b,c\n1,2,3\n", "line 2", "skip => 1", (1, 2, 3)),
+        (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
+        (b"a,b;c\nd,e;f\n", "separated", "delim => ';'", ("d,e", "f")),
+        (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
+        (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
+        (b"city,area\n,km2\nBonn,141\n", "line 2", "skip => 1", ("Bonn", 141)),
+        (b"a,b\r\nx,y\r\na,b", "equal to its header", "keep_repeated_headers => false", ("x", "y")),
+        (b"a,b\na,b\n", "equal to its header", "keep_repeated_headers => true", ("a", "b")),
+        (b"x,n/a\ny,2\n", "line 1", "header => false", ("y", "2")),
+        (b"Report\n\nprice\n4\n", "line 3", "skip => 2", (4,)),
+    ],
+)
+def test_the_error_advises_an_option_that_works(data: bytes, said: str, option: str, last: tuple[object, ...]) -> None:
+    files = InProcess({"b/t.csv": data})
+    with pytest.raises(DwError, match=rf"{said}.*sql\.invalid_file") as caught:
+        files.run("FROM read('b/*')")
+    assert "b/t.csv" in caught.value.message
+    assert option in caught.value.hint
+    assert files.run(f"FROM read('b/*', {option})")[-1] == last
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("early", "late", "kept"),
+    [
+        ("4", "0.49", "0.49"),
+        ("4", "007", "007"),
+        ("0.5", "9007199254740993", "9007199254740993.000000000000000000"),
+        ("2024-01-01", "2024-01-01 10:00", "2024-01-01 10:00:00"),
+        ("2024-01-01 10:00", "2024-01-01 10:00+02", "2024-01-01 08:00:00+00"),
+    ],
+)
+def test_a_value_after_the_sample_is_never_changed(early: str, late: str, kept: str) -> None:
+    files = InProcess({"b/t.csv": ("a,b\n" + f"{early},{'x' * 1000}\n" * 600 + f"{late},y\n").encode()})
+    with pytest.raises(DwError, match=r"b/t\.csv has .* in the column 'a'") as caught:
+        files.run("SELECT max(a) FROM read('b/*', sample_size => 10, ignore_errors => true)")
+    assert "sample_size => -1" in caught.value.hint
+    assert files.run("SELECT count(b) FROM read('b/*', sample_size => 10)") == [(601,)]
+    assert files.run("SELECT last(a)::TEXT FROM read('b/*', sample_size => -1)") == [(kept,)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("data", "options", "rows"),
+    [
+        (b"1,x\n2,y", "names => ['n']", [{"n": 1, "column1": "x"}, {"n": 2, "column1": "y"}]),
+        (b"A b,select\n1,2", "normalize_names => true, all_varchar => true", [{"a_b": "1", "_select": "2"}]),
+        (b"a||a\nNA||2", "sep => '||', nullstr => 'NA'", [{"a": None, "a_1": 2}]),
+        (b'*,"b\n"".c"\n1,2,3', "strict_mode => false", [{"*": 1, 'b\n".c': 2}]),
+        (b'a\tb\n1\t"x\\"y"', r"delim => '\t'", [{"a": 1, "b": 'x"y'}]),
+        (b"a,b\n,\n", "keep_empty_rows => true", [{"a": None, "b": None}]),
+        (b"a\n1\nx\n", "columns => {'a': 'INT'}, ignore_errors => true", [{"a": 1}]),
+        (
+            b"a;b\n1,50;13.1.2024",
+            "types => {'a': 'DECIMAL(4,2)', 'b': 'DATE'}",
+            [{"a": 1.5, "b": dt.date(2024, 1, 13)}],
+        ),
+        (b"a\n20240113", "dateformat => '%Y%m%d', types => {'a': 'DATE'}", [{"a": dt.date(2024, 1, 13)}]),
+        (b"a\n2024 3h+02", "timestampformat => '%Y %Hh%z'", [{"a": dt.datetime(2024, 1, 1, 1, tzinfo=dt.UTC)}]),
+    ],
+)
+def test_options_hold(data: bytes, options: str, rows: list[dict[str, object]]) -> None:
+    files = InProcess({"b/t.csv": data})
+    found = files.run(f"FROM read('b/*', {options})")
+    assert [dict(zip(files.columns, row, strict=True)) for row in found] == rows
+
+
+def test_two_reads_of_one_file_keep_their_own_options() -> None:
+    text = "FROM read('b/*', header => false, skip => 2), read('b/*', filename => true) ORDER BY a"
+    assert InProcess({"b/t.csv": b"a\n1\n2\n"}).run(text) == [(2, 1, "dwd://b/t.csv"), (2, 2, "dwd://b/t.csv")]
+
+
+@pytest.mark.slow
+def test_a_large_file_is_read_whole_when_its_end_is_irregular(sql: Sql) -> None:
+    data = b"a,b\r\n" + b'1,"%s\n,\n"\r\n' % (b"x" * 997) * 40_000 + b",\r\n2,y\n \n3,z"
+    found = sql.run("SELECT count(*), sum(a)::INT, sum(length(b))::INT FROM read('b/*')", files={"b/t.csv": data})
+    assert found.rows == [[40_002, 40_005, 40_000_002]]
+
+
+@pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
+def test_lines_are_normalized_alike_wherever_the_chunks_end(newline: bytes) -> None:
+    random, dialect = Random(0), Dialect(delimiter=",", quote='"', escape='"', comment="")
+    normalizer = LineNormalizer(dialect, newline, header=b"", keep_empty=False)
+    fields = ("", "", "a", '5" b', '""', '"a"', '"\r\n,\n"', '"a""\r"', '",""a"""', '"a,"')
+    for _ in range(300):
+        lines = [",".join(random.choices(fields, k=2)) for _ in range(6)]
+        data = "".join(line + random.choice(("\n", "\r", "\r\n")) for line in lines).encode()
+        step = random.randint(1, 30)
+        found = normalizer.blocks((data[at : at + step] for at in range(0, len(data), step)), "b/t.csv", 1000)
+        kept = (line if any(next(csv.reader(io.StringIO(line, newline="")))) else "" for line in lines)
+        assert b"".join(found) == b"".join(line.encode() + newline for line in kept)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("length", [2_050_000, 20_000_000])
+def test_a_long_line_is_refused_until_the_limit_is_raised(length: int) -> None:
+    files = InProcess({"b/t.csv": b"a\n" + b"x" * length + b"\ny\n"})
+    with pytest.raises(DwError, match=r"b/t\.csv") as caught:
+        files.run("SELECT count(a) FROM read('b/*')")
+    assert "max_line_size" in caught.value.hint
+    assert files.run("SELECT length(a) FROM read('b/*', max_line_size => 21000000)") == [(length,), (1,)]
+    assert files.run("FROM read('b/*', ignore_errors => true)") == [("y",)]
+
+
+@pytest.mark.parametrize("long", [b"x" * 99, b'"a""\n,",' * 20, b'5" b, "' + b'\r\n""' * 30 + b'"'])
+def test_only_the_long_row_is_left_out_wherever_the_chunks_end(long: bytes) -> None:
+    dialect = Dialect(delimiter=",", quote='"', escape='"', comment="")
+    normalizer, data = LineNormalizer(dialect, b"\n", header=b"", keep_empty=False), b'a\n%s\r\n"b"\n%s' % (long, long)
+    for step in range(1, 30):
+        chunks = (data[at : at + step] for at in range(0, len(data), step))
+        assert b"".join(normalizer.blocks(chunks, "b/t.csv", 20, lenient=True)) == b'a\n"b"\n'
+    with pytest.raises(DwError, match="more than 20 bytes"):
+        list(normalizer.blocks([b'"' + b"a\n" * 30], "b/t.csv", 20, lenient=True))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("odd", "text", "option"),
+    [
+        ("n/a", "SELECT max(b) FROM @", "nullstr => ['', 'n/a']"),
+        ("#N/A", "SELECT b AS c FROM @ ORDER BY c DESC", "nullstr => ['', '#N/A']"),
+        ("-", "SELECT b FROM @ WHERE b > '9'", "nullstr => ['', '-']"),
+        ("+1.5", "SELECT b FROM @ ORDER BY 1 DESC", "types => {'b': 'DOUBLE'}"),
+        ("0." + "3" * 28, "SELECT b FROM @ ORDER BY ALL DESC", "types => {'b': 'DOUBLE'}"),
+    ],
+)
+def test_numbers_are_not_sorted_as_text(odd: str, text: str, option: str) -> None:
+    files = InProcess({"b/t.csv": f"a,b\nx,9\ny,10\nz,{odd}".encode()})
+    with pytest.raises(DwError, match=r"the column 'b' of b/t\.csv") as caught:
+        files.run(text.replace("@", "read('b/*')"))
+    assert option in caught.value.hint
+    assert files.run(text.replace("@", f"read('b/*', {option})"))[0] == (10,)
+    assert files.run("SELECT TRY_CAST(b AS INT) AS b FROM read('b/*') ORDER BY b DESC, a")[0] == (10,)
+
+
+def test_numbers_are_not_sorted_as_text_when_the_sample_has_none() -> None:
+    files = InProcess({"b/t.csv": b"a,b\n" + (b"x" * 1000 + b",\n") * 600 + b"y,9\nz,10"})
+    with pytest.raises(DwError, match="empty in the sampled rows"):
+        files.run("SELECT max(b) FROM read('b/*', sample_size => 1)")
+
+
+def test_amounts_with_a_currency_are_not_compared_as_text() -> None:
+    files = InProcess({"b/t.csv": b"id,price\n1,$9\n2,$10.50\n"})
+    for text in ("SELECT max(price) FROM read('b/*')", "SELECT max(COLUMNS(*)) FROM read('b/*')"):
+        with pytest.raises(DwError, match="currency"):
+            files.run(text)
+    assert files.run("SELECT replace(price, '$', '')::DOUBLE FROM read('b/*') ORDER BY ALL") == [(9,), (10.5,)]
+
+
+@pytest.mark.parametrize(
+    ("key", "data", "said"),
+    [
+        ("b/t.csv", "id,a\n1,10\n2,\uff19\n", "full-width"),
+        ("b/t.csv", "id,a\n1,10\n2,9 €\n", "currency"),
+        ("b/t.jsonl", '{"a": "31.01.2024"}\n{"a": "01.02.2024"}', "dates"),
+    ],
+)
+def test_text_that_would_sort_wrongly_can_be_read_but_not_sorted(key: str, data: str, said: str) -> None:
+    files = InProcess({key: data.encode()})
+    assert len(files.run("FROM read('b/*')")) == 2
+    with pytest.raises(DwError, match=said):
+        files.run("SELECT max(a) FROM read('b/*')")

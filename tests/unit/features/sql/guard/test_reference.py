@@ -1,0 +1,36 @@
+"""What the pages for users say of the language is true."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from dwd.features.sql.core.catalogue import Catalogue, Table
+from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.statements import Statement
+from dwd.features.sql.guard.check import check
+from dwd.features.sql.guard.functions import REFUSED, TABLE_FUNCTIONS
+from dwd.features.sql.guard.watch import inspect
+from tests.sql_corpus.ordinary import DOCS
+
+REFERENCE = (DOCS / "sql.md").read_text()
+
+
+@pytest.mark.parametrize("page", ["sql.md", "sql-secure-patterns.md"])
+def test_the_queries_pass_the_guard(page: str) -> None:
+    queries = re.findall(r"```sql\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+    assert queries
+    for text in queries:
+        statement = Statement(text=text, parameters=dict.fromkeys(re.findall(r"\$(\w+)", text), "b/k"))
+        check(statement, Catalogue(tables=(Table(name="objects", columns=()),)))
+        assert inspect(statement) == ()
+
+
+def test_the_functions_are_listed() -> None:
+    assert [name for name in (*REFUSED, *TABLE_FUNCTIONS) if f"`{name}`" not in REFERENCE] == []
+
+
+def test_the_errors_have_their_states() -> None:
+    listed = set(re.findall(r"^\| `(sql\.\w+)` \| (\w{5}) \|", REFERENCE, re.MULTILINE))
+    assert set() < listed <= {(failure.code, failure.state) for failure in Failure}

@@ -1,0 +1,145 @@
+"""A sample of PostgreSQL's answers. tests/integration/test_sql_postgres_answers.py compares with a real server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.features.sql.core.catalogue import Catalogue, View
+from dwd.features.sql.core.statements import Dialect, Encoding, Mode, Value
+from dwd.features.sql.core.tables import TABLES
+from dwd.features.sql.postgres.core.types import type_of
+from tests.fakes.memory_tables import MemoryTables
+from tests.fakes.postgres_client import messages_in, values_in
+from tests.fakes.sql_worker import Result, Sql
+from tests.sql_corpus.postgres_answers import table_as_parquet
+
+CATALOGUE = Catalogue(tables=TABLES, views=(View(name="t", pattern="lake/t.parquet", format="parquet"),))
+FILES = {"lake/t.parquet": table_as_parquet()}
+ANSWERS = {
+    r"'\x616263'::bytea = y": "t",
+    r"'my_file' like 'my\_f%'": "t",
+    "s similar to 'B%'": "t",
+    r"'Ärger' ~ '^\w+$'": "t",
+    """id = any('{"1","2"}')""": "t",
+    "i / 2": "3",
+    "extract(year from d) / 10": "202.4",
+    "round(f)": "2",
+    "round(2.01 / 2, 2)": "1.01",
+    "n = '2.501'": "f",
+    "(f / 16)::numeric": "0.15625",
+    "b::float": "5000000001",
+    "s::varchar(2)": "Bo",
+    "s::char(5)": "Bonn ",
+    "substring(s, -1, 4)": "Bo",
+    "format('%I %s', s, w)": '"Bonn" {a,"b c"}',
+    "to_char(ts, 'DD Mon YYYY')": "29 Feb 2024",
+    "tz at time zone 'UTC+2'": "2024-07-01 21:30:00.75",
+    "interval '-1 day 2 hours'": "-1 days +02:00:00",
+    "j::jsonb ->> 'b'": '[1, "x"]',
+    "j::json -> 'z' is null": "t",
+    "((i, null) = (7, null)) is null": "t",
+    "(select array_agg(i order by i desc) from t)": "{NULL,7,2,0,-7}",
+    "json_build_object('n', n)::text": '{"n" : 2.50}',
+    """'{"a": [1.50]}'::json -> 'a' ->> 0""": "1.50",
+    "(select x::text from (select 1 p, 'a' q) x)": "(1,a)",
+    "(select sum(coalesce(length(s), 0)) / 4 from t)": "6",
+}
+OF_DUCKDB = [
+    "show tables",
+    "select p[-1] from (select split(s, '_') p from t)",
+    "pivot (select 1 x, 'a' y) on y in ('a') using sum(x)",
+    "select * replace (a * 2 as a), columns('b') + 1, 1 c, c::text from (select 1 a, 2 b) order by all",
+    "select split('a/b', '/')[-1], 'a'.upper(), format('{}%', 1), len(generate_series(1, 3)), '\\x61b'::blob",
+    """select '{"a": [1]}' ->> '$.a[0]', [x * 2 for x in [1]], {'A': 1 + 1}, [1.0] <-> [3.0]""",
+    "select try(pow(i, 2)), try_cast(k as int) from t where regexp_matches(s, '\\bmy')",
+    'select "count_star()" from (select count(*), max(col0) from (values (1)))',
+    f"select {' + '.join(['id'] * 150)} from t",
+]
+
+
+def ask(sql: Sql, text: str, *values: Value, **fields: Any) -> Result:
+    parameters = {str(number): value for number, value in enumerate(values, 1)}
+    fields.setdefault("dialect", Dialect.POSTGRES)
+    return sql.run(text, parameters, files=FILES, catalogue=CATALOGUE, tables=MemoryTables({"objects": []}), **fields)
+
+
+def test_expressions_have_the_values_of_postgresql(sql: Sql) -> None:
+    [(_, row)] = messages_in(ask(sql, f"select {', '.join(ANSWERS)} from t limit 1", encoding=Encoding.POSTGRES).data)
+    assert dict(zip(ANSWERS, values_in(row), strict=True)) == {text: one.encode() for text, one in ANSWERS.items()}
+
+
+def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
+    head = ask(sql, """select count(*), 1 + 1, max(i)::text, '1'::int, 1 as Total, 1 as "Sum" from t""").head
+    assert [one.name for one in head.columns] == ["count", "?column?", "max", "int4", "total", "Sum"]
+
+
+@pytest.mark.parametrize(("text", "words"), [("f / 0", "by zero"), ("k::int", "integer"), ("a[-1]", "subscript")])
+def test_query_fails_where_duckdb_would_give_another_answer(sql: Sql, text: str, words: str) -> None:
+    with pytest.raises(DwError, match=words):
+        ask(sql, f"select {text} from t")
+
+
+def test_other_dialect_keeps_the_meaning_of_duckdb(sql: Sql) -> None:
+    text = r"select i / 2, '_' like '\_' from t order by i desc limit 1"
+    assert ask(sql, text, dialect=Dialect.DUCKDB).rows == [[3.5, False]]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("text", OF_DUCKDB, ids=range(len(OF_DUCKDB)))
+def test_syntax_of_duckdb_keeps_its_meaning(sql: Sql, text: str) -> None:
+    assert ask(sql, text).rows == ask(sql, text, dialect=Dialect.DUCKDB).rows
+
+
+def test_filters_reach_system_tables_with_their_new_meaning(sql: Sql) -> None:
+    text = "select size / 2 from public.objects where bucket = any('{a,b}') and key like $1 || 7 / 2 || '%'"
+    plan = ask(sql, text, r"my\_", mode=Mode.EXPLAIN).summary.plan
+    assert "bucket is 'a', is 'b'; key begins with 'my_3'" in plan
+
+
+@pytest.mark.parametrize("condition", [r"s like 'my\_%'", "i > 7 / 2", "n > '2.501'", "r > 0.5"])
+def test_filters_reach_parquet(sql: Sql, condition: str) -> None:
+    assert "Filters:" in ask(sql, f"select id from t where {condition}", mode=Mode.EXPLAIN).summary.plan
+
+
+def test_description_has_the_types_of_the_result_when_parameters_are_open(sql: Sql) -> None:
+    uses = {"i / ?": "2", "round(n / ?, 2)": "1.5", "?::numeric": "1.2345", "to_char(d, ?)": "YY", "s ~ ?": "o"}
+    uses |= {"date_part(?, ts)": "second", "substring(s from ?)": "o.", "i = any(?)": "{7}", "?::bytea": r"\x00"}
+    text = f"select {', '.join(uses)} from t"
+    heads = ask(sql, text, mode=Mode.DESCRIBE).head, ask(sql, text, *uses.values()).head
+    described, ran = ([type_of(column.type).name for column in head.columns] for head in heads)
+    assert described == ran
+
+
+def test_strings_and_names_stay_whole_when_the_query_is_printed(sql: Sql) -> None:
+    result = ask(sql, r'''select 'a''); --\' || $1::varchar(3) as "b"" from x"''', "'\"$2")
+    assert (result.head.columns[0].name, result.rows) == ('b" from x', [["a'); --\\'\"$"]])
+
+
+def test_star_has_the_columns_of_postgresql(sql: Sql) -> None:
+    head = ask(
+        sql, "select * from (select * from (select s, id from t) x join (select id, s from t) y using (id)) z"
+    ).head
+    assert [one.name for one in head.columns] == ["id", "s", "s"]
+
+
+def test_volatile_operand_is_evaluated_once(sql: Sql) -> None:
+    impossible = """(random() < 0.5, 1) not in ((true, 1), (false, 1)) or (random() < 0.5, 1) > (true, 2)
+        or format('%1$s%1$s', random() < 0.5) = 'tf'
+        or regexp_match(if(random() < 0.5, 'aa', 'bb'), '(.)(.)') = '{a,b}'"""
+    assert ask(sql, f"select count(*) from range(200) where {impossible}").rows == [[0]]
+
+
+def test_error_in_a_translated_call_has_its_position(sql: Sql) -> None:
+    text = "select 'é', upper(i) from t"
+    with pytest.raises(DwError) as caught:
+        ask(sql, text)
+    assert caught.value.fields["position"] == text.index("upper") + 1
+
+
+def test_division_by_zero_shows_no_translated_text(sql: Sql) -> None:
+    with pytest.raises(DwError) as caught:
+        ask(sql, "select i / 0 from t")
+    assert caught.value.message == "Division by zero"

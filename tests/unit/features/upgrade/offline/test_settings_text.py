@@ -1,0 +1,37 @@
+"""Names change in a settings file, however it is written, and nothing else does."""
+
+from __future__ import annotations
+
+import pytest
+
+from dwd.base.errors import Conflict, InvalidArgument
+from dwd.features.upgrade.offline.settings_text import renamed
+
+NAMES = (("sql", "postgres"), ("tls.sql_key", "tls.postgres_key"))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "# [sql] opens the door\n[@]  # sql\nenabled = true\n",
+        '\ufeff[ "@" ]\r\nenabled = true\r\n',
+        "@.enabled = true\n@.idle_minutes = 5\n",
+        "@ = { enabled = true }\ntls = { @_key = 'sql_key' }\n",
+        "[node]\nname = '''\n[sql]\n'''\nsql = 1\nsql_key = 2\n[tls]\n@_key = '/etc/sql/sql_key'\n[@]\n",
+        "[node]\nname = 'sql'\n",
+    ],
+)
+def test_only_names_change_when_a_file_goes_forward_and_back(text: str) -> None:
+    before, after = text.replace("@", "sql"), text.replace("@", "postgres")
+    assert renamed(before, NAMES) == after
+    assert renamed(after, NAMES) == after
+    assert renamed(after, [(new, former) for former, new in NAMES]) == before
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [("[sql]\n[postgres]\n", Conflict), ("[sql", InvalidArgument), ('["s\\u0071l"]\n', InvalidArgument)],
+)
+def test_file_is_refused_when_its_names_cannot_be_changed(text: str, error: type[Exception]) -> None:
+    with pytest.raises(error):
+        renamed(text, NAMES)

@@ -1,0 +1,63 @@
+"""The hook is a real program."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+from unittest.mock import MagicMock
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.base.releases import Release
+from dwd.features.upgrade.hook import HookSwitcher
+
+NEW = Release(2, 0, 0)
+
+
+async def call(folder: Path, script: str, *, seconds: float = 60.0) -> None:
+    program = folder / "hook"
+    program.write_text(f"#!/bin/sh\ncd {folder}\n{script}\n")
+    program.chmod(0o700)
+    node: Any = MagicMock()
+    node.name, node.addresses.grpc = "n2", "[fd00::2]:7400"
+    await HookSwitcher(program, seconds=seconds).switch(node, NEW)
+
+
+async def test_hook_is_told_node_release_and_host_and_nothing_of_the_daemons_environment(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", "/run/notify")
+    await call(tmp_path, 'echo "$@" "$NOTIFY_SOCKET." > told')
+    assert (tmp_path / "told").read_text() == "n2 2.0.0 fd00::2 .\n"
+
+
+@pytest.mark.parametrize(("code", "retryable"), [(75, True), (1, False)])
+async def test_exit_code_decides_whether_it_is_called_again_and_its_output_is_in_no_error(
+    tmp_path: Path, code: int, retryable: bool
+) -> None:
+    with pytest.raises(DwError) as raised:
+        await call(tmp_path, f"echo hunter2; exit {code}")
+    assert raised.value.retryable is retryable
+    assert "hunter2" not in raised.value.message + raised.value.hint
+
+
+async def test_hook_that_hangs_is_ended(tmp_path: Path) -> None:
+    with pytest.raises(DwError, match="did not end within"):
+        await call(tmp_path, "sleep 600", seconds=0.05)
+
+
+async def test_hook_that_is_not_there_fails_the_node(tmp_path: Path) -> None:
+    node: Any = MagicMock()
+    node.name, node.addresses.grpc = "n2", "h:1"
+    with pytest.raises(DwError, match="cannot be run") as raised:
+        await HookSwitcher(tmp_path / "none").switch(node, NEW)
+    assert not raised.value.retryable
+
+
+@pytest.mark.parametrize(("name", "address"), [("n2; reboot", "h:1"), ("n2", "-oProxyCommand=reboot:1"), ("-n", "h:1")])
+async def test_hook_is_not_called_with_words_that_ssh_or_a_shell_would_obey(name: str, address: str) -> None:
+    node: Any = MagicMock()
+    node.name, node.addresses.grpc = name, address
+    with pytest.raises(DwError, match="not safe"):
+        await HookSwitcher(Path("/bin/true")).switch(node, NEW)

@@ -1,0 +1,78 @@
+"""What the daemons tell becomes what an upgrade waits for."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, Stamp, hex_id
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot, not_caught_up, not_healthy, not_redundant
+from dwd.features.upgrade.rpc.snapshot import build_snapshot
+from dwd.meta.core.control.rows import DeviceRow, DeviceState
+from dwd.pb.admin.v1 import admin_pb2 as pb
+from tests.fakes.job_cluster import MemoryMachine, admission
+
+SHARD = GroupId(1)
+N1, N2 = NodeId(1), NodeId(2)
+
+
+def told(node: NodeId, *, leads: bool, applied: int = 9, term: int = 2, short: int = 0) -> pb.NodeStatusReply:
+    members = [pb.MemberInfo(node=hex_id(one), state="leader" if leads and one == node else "") for one in (N1, N2)]
+    return pb.NodeStatusReply(
+        node=pb.NodeInfo(version="1.1.0"),
+        groups=[
+            pb.GroupInfo(group=group, term=term, commit_index=applied, applied_index=applied, members=members)
+            for group in (CONTROL_GROUP, SHARD)
+        ],
+        shards=[pb.ShardFigures(group=SHARD, leads=True, blocks_short=short)] if leads else [],
+        devices=[pb.DeviceInfo(id=hex_id(node), state="active")],
+    )
+
+
+def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> ClusterSnapshot:
+    control = MemoryMachine(CONTROL_GROUP)
+    for node in (N1, N2):
+        control.send(admission(node), None, unix_ms=0)
+    devices = tuple(
+        DeviceRow(
+            device=DeviceId(number),
+            node=node,
+            weight=1,
+            capacity_bytes=1,
+            state=state,
+            state_since=Stamp(0),
+            reason="",
+            rack="",
+        )
+        for number, node, state in ((1, N1, DeviceState.ACTIVE), (2, N2, DeviceState.ACTIVE), (3, N2, DeviceState.LOST))
+    )
+    replies = {N2: second} | ({N1: first} if first else {})
+    return build_snapshot(replace(control.topology(), devices=devices), (CONTROL_GROUP, SHARD), replies)
+
+
+def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_returned() -> None:
+    early = seen(told(N1, leads=True), told(N2, leads=False, applied=5))
+    assert not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in control, group 1"
+    later = seen(told(N1, leads=True, applied=20, short=3), told(N2, leads=False))
+    assert not not_caught_up(later, later.nodes["n2"], early.commits())
+    assert (not_healthy(later), not_redundant(later, 3)) == ("", "")
+    assert not_redundant(later) == "repair is pending for 3 blocks"
+
+
+def test_nothing_counts_as_well_that_nobody_has_told() -> None:
+    snapshot = seen(None, told(N2, leads=False))
+    assert not_healthy(snapshot) == "no answer from n1"
+    assert not_healthy(snapshot, apart={"n1"}) == "nobody leads control, group 1"
+    assert "not every shard" in not_redundant(snapshot)
+
+
+def test_a_deposed_leader_is_not_believed() -> None:
+    snapshot = seen(told(N1, leads=True, applied=20, term=3), told(N2, leads=True, applied=5))
+    assert snapshot.commits() == {CONTROL_GROUP: 20, SHARD: 20}
+
+
+def test_a_missing_device_and_a_quarantined_replica_keep_a_node_from_arriving() -> None:
+    reply = told(N2, leads=False)
+    reply.groups[1].quarantined = "its digest differs"
+    assert not_healthy(seen(told(N1, leads=True), reply)) == "n2 is behind in group 1"
+    del reply.devices[:]
+    assert not_healthy(seen(told(N1, leads=True), reply)) == f"device {hex_id(2)} of n2 is missing"

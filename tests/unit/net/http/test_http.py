@@ -1,0 +1,74 @@
+"""What a connection keeps of its requests, over real sockets."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import AsyncIterator
+
+import pytest
+from aiohttp import web
+
+from dwd.net.http.http import HttpLimits, HttpServer
+from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits, Permit
+from dwd.net.http.listener import Listener
+from dwd.runtime.clock import SystemClock
+from tests.fakes.waiting import until
+
+REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+
+
+class Answer(web.Response):
+    """Is told apart from those of other tests."""
+
+
+async def answer(_: web.BaseRequest) -> web.StreamResponse:
+    return Answer(body=b"a long answer")
+
+
+def count(kind: type) -> int:
+    """How many of them are in memory."""
+    return sum(type(each) is kind for each in gc.get_objects())
+
+
+@pytest.fixture
+async def port() -> AsyncIterator[int]:
+    """Of a listener that answers every request, in a process that collects no garbage: what is let go of must not have
+    to be looked for.
+    """
+    clock = SystemClock()
+    http = HttpServer(answer, web.Response, HttpLimits())
+    listener = Listener(
+        ConnectionLimiter("test", ConnectionLimits(), clock), http.protocol, host="127.0.0.1", port=0, clock=clock
+    )
+    gc.collect()
+    gc.disable()
+    try:
+        yield await listener.start()
+    finally:
+        gc.enable()
+        await listener.close()
+        await http.shutdown(1.0)
+
+
+async def ask(port: int) -> asyncio.StreamWriter:
+    """Ask twice on a new connection, which is kept."""
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    for _ in range(2):
+        writer.write(REQUEST)
+        await reader.readuntil(b"a long answer")
+    return writer
+
+
+async def test_answers_are_let_go_when_their_connection_rests(port: int) -> None:
+    writer = await ask(port)
+    await until(lambda: count(Answer) == 0)
+    writer.close()
+
+
+async def test_connection_is_let_go_when_it_has_ended(port: int) -> None:
+    before = count(Permit)
+    writer = await ask(port)
+    assert count(Permit) == before + 1
+    writer.close()
+    await until(lambda: count(Permit) == before)

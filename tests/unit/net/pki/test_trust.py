@@ -1,0 +1,61 @@
+"""Bundles of authorities: whom they hold, who signed what."""
+
+from __future__ import annotations
+
+import pytest
+
+from dwd.base.errors import Corrupt, Unauthenticated
+from dwd.base.ids import NodeId
+from dwd.net.pki import identity
+from dwd.net.pki.authority import create_authority
+from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.trust import AUTHORITIES_MAX, authorities_of, authority_name, authority_names, bundle_of, issuer_in
+
+
+def test_a_bundle_holds_each_authority_once_in_order(authority, clock) -> None:
+    other = create_authority(authority.cluster_id, clock=clock)
+    bundle = bundle_of((other.certificate, authority.certificate, b"\n" + other.certificate))
+    assert authority_names(bundle) == (authority_name(other.certificate), authority_name(authority.certificate))
+
+
+@pytest.mark.parametrize("content", [b"", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"])
+def test_what_is_no_bundle_is_refused(content) -> None:
+    with pytest.raises(Unauthenticated):
+        authorities_of(content)
+
+
+def test_a_bundle_is_bounded(authority, clock) -> None:
+    many = [create_authority(authority.cluster_id, clock=clock).certificate for _ in range(AUTHORITIES_MAX + 1)]
+    with pytest.raises(Unauthenticated):
+        authorities_of(b"".join(many))
+
+
+def test_the_issuer_is_found_wherever_it_stands(authority, clock) -> None:
+    other = create_authority(authority.cluster_id, clock=clock)
+    signed = authority.sign_node(request_certificate().request, NodeId(1), clock=clock)
+    found = issuer_in(signed, bundle_of((other.certificate, authority.certificate)))
+    assert found is not None
+    assert authority_name(found) == authority_name(authority.certificate)
+    assert issuer_in(signed, other.certificate) is None
+
+
+def test_a_node_trusts_two_authorities_after_it_was_read_again(tmp_path, authority, clock, new_identity) -> None:
+    present = new_identity(5)
+    identity.create(tmp_path / "identity", present)
+    other = create_authority(authority.cluster_id, clock=clock)
+    trusting = identity.trust(tmp_path / "identity", present, (other.certificate, authority.certificate))
+    assert identity.load(tmp_path / "identity", clock=clock) == trusting
+    assert identity.issuer_name(trusting) == authority_name(authority.certificate)
+    assert set(identity.authority_lives(trusting)) == {
+        authority_name(authority.certificate),
+        authority_name(other.certificate),
+    }
+
+
+def test_the_authority_of_the_own_certificate_cannot_be_left_out(tmp_path, authority, clock, new_identity) -> None:
+    present = new_identity(5)
+    identity.create(tmp_path / "identity", present)
+    other = create_authority(authority.cluster_id, clock=clock)
+    with pytest.raises(Corrupt):
+        identity.trust(tmp_path / "identity", present, (other.certificate,))
+    assert identity.load(tmp_path / "identity", clock=clock) == present

@@ -1,0 +1,453 @@
+"""Failovers in a federation of one process, with the workers that a daemon runs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base.errors import Conflict, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.failovers import FailoverKind, Outcome
+from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.replication import REPLICATION, Replication, encode_replication
+from dwd.base.versions import NULL_VERSION
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.shard.commands import DeleteObject
+from dwd.meta.core.shard.replication.commands import SetWriteGate
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.objects import region_gate
+from dwd.objects.bodies import GivenBody
+from dwd.objects.values import ObjectHeaders
+from dwd.regions.failover import isolation, planned, region_prober, removal
+from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.failover.core.health_matrix import Partition
+from dwd.regions.failover.kinds import failover_kinds
+from dwd.regions.failover.messages import Probe
+from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.replication import lag_watch, sender
+from dwd.regions.replication.messages import Offer
+from tests.fakes.meta_group import SHARD
+from tests.fakes.meta_nodes import CLOCK, soon
+from tests.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.fakes.solo_job import SoloJob
+from tests.fakes.waiting import until
+from tests.unit.regions.replication.test_levels import configure
+
+
+@pytest.fixture(autouse=True)
+def _brisk(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(region_prober, "PROBE_SECONDS", 0.1)
+    monkeypatch.setattr(region_prober, "RENEW_MS", 300)
+    monkeypatch.setattr(lag_watch, "LOOK_SECONDS", 0.1)
+    monkeypatch.setattr(sender, "BACKOFF_SECONDS_MAX", 0.1)
+    monkeypatch.setattr(AutoFailover, "idle_seconds", 0.1)
+    monkeypatch.setattr("dwd.regions.membership.config_gossip.ConfigGossip.idle_seconds", 0.1)
+
+
+@pytest.fixture
+async def two(tmp_path: Path) -> AsyncIterator[World]:
+    async with federation(tmp_path, "eu", "us") as made:
+        await sees(made, made.sites[1], Partition.NONE)
+        yield made
+
+
+@pytest.fixture
+async def three(tmp_path: Path) -> AsyncIterator[World]:
+    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as made:
+        await sees(made, made.sites[1], Partition.NONE)
+        yield made
+
+
+class Run:
+    """A job that is taken step by step. Each step is done twice, as after a change of its runner."""
+
+    def __init__(self, site: Site, kind: str, **arguments: str) -> None:
+        self.kind = next(one for one in failover_kinds(site.parts.failover) if one.name == f"region.{kind}")
+        self._id: Any = charter(site).revision
+        self._arguments = arguments
+
+    async def plan(self, *, force: bool = False) -> Run:
+        self.job = SoloJob(await self.kind.plan(self._arguments, force=force), self._arguments)
+        self.job.id = self._id
+        return self
+
+    async def steps(self, *names: str) -> None:
+        for name in names:
+            self.job.step = self.job.plan.steps.index(name)
+            await self.kind.run(self.job)
+            await self.kind.run(self.job)
+
+    async def whole(self, *, force: bool = False) -> str:
+        await self.plan(force=force)
+        await self.steps(*self.job.plan.steps)
+        await self.kind.verify(self.job)
+        return self.job.result
+
+
+def charter(site: Site) -> FederationConfig:
+    known = site.meta.view.federation()
+    assert known is not None
+    return known.charter
+
+
+def own(site: Site) -> Region:
+    return charter(site).numbered(site.region.number)
+
+
+async def opens(site: Site) -> None:
+    await until(lambda: own(site).takes_writes and site.rows("SELECT refusal FROM write_gate") == [("",)])
+
+
+async def sees(world: World, site: Site, kind: Partition) -> None:
+    async def seen() -> bool:
+        return (await site.parts.failover.matrix()).partition() is kind
+
+    await world.eventually(seen, kind)
+
+
+def hold_objects(world: World, *sources: str) -> None:
+    def meddle(source: str, _target: str, request: Any) -> Any:
+        if isinstance(request, Offer) and source in sources:
+            raise Unavailable("test.held", "held back")
+        return request
+
+    world.wires.meddle = meddle
+
+
+async def test_no_write_commits_behind_the_proof_when_a_node_has_not_heard(
+    two: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us = two.sites
+    eu.workers.pause(WriteGate.name)
+    monkeypatch.setattr(region_gate, "HOLD_SECONDS_MAX", 0)
+    run = await Run(us, "failover", region="eu", reason="works").plan()
+    await eu.put("last", bytes(100_000))
+    await run.steps(planned.STOP, planned.DELIVER)
+    assert await us.get("last") == bytes(100_000)
+    await eu.meta.shard(SHARD, SetWriteGate(revision=1, refusal=""), deadline=soon())
+    unaware = eu.meta.keyed(DeleteObject(bucket=BUCKET, key="last", bucket_epoch=2**62), deadline=soon())
+    for write in (unaware, eu.put("late", b"x"), eu.objects.create_bucket(USER, "new", deadline=soon())):
+        with pytest.raises(Unavailable, match=r"^region eu is draining and takes no writes; write to region us"):
+            await write
+    await us.put("inward", b"y")
+    await two.eventually(lambda: eu.get("inward"))
+
+    await run.steps(planned.SWITCH)
+    await run.kind.verify(run.job)
+    await eu.put("again", b"z")
+    assert own(eu).successor == us.region.number
+    await Run(us, "failback", region="eu").whole()
+    assert [(one.successor, one.takes_writes) for one in charter(us).regions] == [(0, True)] * 2
+    assert [(one.reason, one.rto_ms is not None) for one in charter(us).failovers] == [("works", True), ("", True)]
+
+
+async def test_writes_wait_for_a_planned_switch_and_not_for_a_drain(two: World) -> None:
+    eu, us = two.sites
+    run = await Run(us, "failover", region="eu").plan()
+    await run.steps(planned.STOP, planned.DELIVER)
+    eu.workers.pause(WriteGate.name)
+    async with asyncio.TaskGroup() as group:
+        put = group.create_task(eu.put("held", bytes(100_000)))
+        made = group.create_task(eu.objects.create_bucket(USER, "new", deadline=soon()))
+        await us.put("meanwhile", b"x")
+        await two.eventually(lambda: eu.get("meanwhile"))
+        assert not put.done()
+        assert not made.done()
+        await run.steps(planned.SWITCH)
+        await made
+        assert not put.done(), "its shard is still closed"
+        await run.kind.verify(run.job)
+    assert await eu.get("held") == bytes(100_000)
+    await two.converge()
+    await (await Run(us, "drain", region="eu").plan()).steps(planned.STOP, planned.DELIVER)
+    with pytest.raises(Unavailable, match="eu is draining"):
+        await asyncio.wait_for(eu.put("late", b"x"), region_gate.HOLD_SECONDS_MAX / 2)
+
+
+async def test_the_source_opens_when_lag_stays_or_the_job_is_cancelled(
+    two: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us = two.sites
+    hold_objects(two, "eu")
+    await eu.put("stuck", b"x")
+    monkeypatch.setattr(planned, "CLOSED_MS_MAX", 0)
+    run = await Run(us, "failover", region="eu").plan()
+    with pytest.raises(Conflict, match="to deliver: 1 change"):
+        await run.steps(planned.STOP, planned.DELIVER)
+    await opens(eu)
+
+    run = await Run(us, "failover", region="eu").plan()
+    await run.steps(planned.STOP)
+    await run.kind.cancelled(run.job)
+    with pytest.raises(Conflict, match="called off"):
+        await run.steps(planned.STOP, planned.SWITCH)
+    await opens(eu)
+    assert [one.outcome for one in charter(us).failovers] == [Outcome.CANCELLED] * 2
+
+
+@pytest.mark.parametrize("slow", ["eu", "us"])
+async def test_a_fenced_region_opens_only_when_it_has_caught_up_both_ways(three: World, slow: str) -> None:
+    eu, us, ap = three.sites
+    with pytest.raises(Unavailable, match="ap is a witness"):
+        await ap.objects.create_bucket(USER, "new", deadline=soon())
+    hold_objects(three, "eu")
+    await eu.put("unsent", b"12345")
+
+    async def reported() -> bool:
+        risk = (await us.parts.failover.matrix()).risk(eu.region, us.region)
+        return risk is not None and risk.operations > 0
+
+    await three.eventually(reported)
+    three.wires.cut("eu", "us", "ap")
+    assert "at risk: at least 1 change (5 B); RPO at least" in await Run(us, "fence", region="eu").whole()
+    await us.put("meanwhile", b"y")
+    hold_objects(three, slow)
+    three.wires.heal()
+    await three.eventually(lambda: eu.get("meanwhile") if slow == "eu" else us.get("unsent"))
+    await until(lambda: own(eu).epoch == 2)
+    await AutoFailover(eu.parts.failover).work()
+    with pytest.raises(Unavailable, match="eu is fenced"):
+        await eu.put("early", b"x")
+    hold_objects(three)
+    await opens(eu)
+    assert (await us.get("unsent"), await eu.get("meanwhile")) == (b"12345", b"y")
+    assert own(eu).successor == us.region.number
+    assert charter(eu).failovers[0].returned_unix_ms
+
+
+@pytest.mark.parametrize(("kind", "state"), [("fence", RegionState.FENCED), ("remove", RegionState.REMOVED)])
+async def test_one_of_two_decides_alone_only_when_forced(two: World, kind: str, state: RegionState) -> None:
+    us = two.sites[1]
+    two.wires.cut("eu", "us")
+    with pytest.raises(SafetyRefused):
+        await Run(us, kind, region="eu").plan()
+    await Run(us, kind, region="eu").whole(force=True)
+    assert charter(us).regions[0].state is state
+
+
+async def test_removal_is_refused_while_something_would_be_lost(two: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, us = two.sites
+    monkeypatch.setattr(removal, "SETTLE_SECONDS", 0)
+    with pytest.raises(SafetyRefused, match="still takes writes"):
+        await Run(us, "remove", region="eu").plan()
+    hold_objects(two, "eu")
+    await eu.put("unsent", b"x")
+    drain = await Run(us, "drain", region="eu").plan()
+    await drain.steps(planned.STOP)
+    with pytest.raises(SafetyRefused, match="changes that others lack"):
+        await Run(us, "remove", region="eu").plan()
+    hold_objects(two)
+    await drain.steps(planned.DELIVER, planned.SWITCH)
+    alone = encode_replication(Replication(regions=("eu",)))
+    await eu.meta.set_bucket_document(BUCKET, REPLICATION, alone, fenced=False, deadline=soon())
+    with pytest.raises(SafetyRefused, match="these buckets: bkt"):
+        await Run(us, "remove", region="eu").plan()
+    await eu.meta.set_bucket_document(BUCKET, REPLICATION, b"", fenced=False, deadline=soon())
+    monkeypatch.setattr(removal, "SETTLE_SECONDS", 60)
+    assert await Run(us, "remove", region="eu").whole() == "region eu is removed"
+    assert await us.get("unsent") == b"x"
+
+
+async def test_a_region_is_failed_over_unasked_only_when_nobody_hears_it(three: World) -> None:
+    us = three.sites[1]
+    await us.parts.failover.change(lambda known: replace(known, auto_failover_seconds=1))
+    three.wires.cut("eu", "us")
+    await sees(three, us, Partition.SINGLE_LINK)
+    assert not charter(us).failovers
+    three.wires.cut("eu", "ap")
+    await until(lambda: any(one.rto_ms for one in charter(us).failovers))
+    assert [(one.manner, one.source, one.target) for one in charter(us).failovers] == [(FailoverKind.AUTOMATIC, 1, 2)]
+
+
+@pytest.mark.slow
+async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not_act(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        await ap.workers.remove(AutoFailover.name)  # in release 1.1 it would leave the failover to us
+        await configure(eu, regions=["eu", "ap"], consistency="strong")
+        await sees(world, us, Partition.NONE)
+        await us.parts.failover.change(lambda known: replace(known, auto_failover_seconds=1))
+        for other in ("us", "ap"):
+            world.wires.cut("eu", other)
+        await until(lambda: charter(us).failovers)
+        assert [(one.target, one.silent_ms >= 2000) for one in charter(us).failovers] == [(us.region.number, True)]
+
+
+@pytest.mark.parametrize("closing", ["drain", "fence"])
+async def test_a_closed_region_is_opened_by_force_when_the_other_is_lost(two: World, closing: str) -> None:
+    eu, us = two.sites
+    await eu.workers.remove(AutoFailover.name)
+    await Run(us, closing, region="eu").whole()
+    two.wires.cut("eu", "us")
+    with pytest.raises(SafetyRefused, match="may lack"):
+        await Run(eu, "fence", region="us", to="eu").plan()
+    await Run(eu, "fence", region="us", to="eu").whole(force=True)
+    await eu.put("k", b"x")
+    two.wires.heal()
+    await until(lambda: own(us).epoch == 2)
+    await opens(us)
+    assert await us.get("k") == b"x"
+
+
+async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_name(two: World) -> None:
+    eu, us = two.sites
+    two.wires.cut("eu", "us")
+    await Run(us, "fence", region="eu").whole(force=True)
+    for site in two.sites:
+        await site.objects.create_bucket(USER, "today", deadline=soon())
+        await site.objects.set_document(USER, "today", "cors", site.region.name.encode(), deadline=soon())
+        await site.objects.put(USER, "today", "k", GivenBody(b"x"), headers=ObjectHeaders(), deadline=soon())
+    two.wires.heal()
+    await until(lambda: own(eu).epoch == 2)
+    await opens(eu)
+    await until(lambda: charter(us).numbered(eu.region.number).takes_writes)
+    with pytest.raises(SafetyRefused, match="a bucket of their own named today"):
+        await Run(us, "failback", region="eu").plan()
+
+
+async def when_cut_off(site: Site, chosen: str) -> None:
+    await site.meta.control(SetSetting(name=isolation.WHEN_CUT_OFF.name, value=chosen), deadline=soon())
+
+
+def diverted(site: Site) -> str:
+    return isolation.Isolation(site.meta.view, CLOCK).why_diverted(site.meta.view.federation())
+
+
+async def test_a_region_lets_go_of_its_clients_only_without_a_majority(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    three.wires.cut("eu", "us")
+    await sees(three, eu, Partition.SINGLE_LINK)
+    assert not diverted(eu)
+    three.wires.cut("eu", "ap")
+    await until(lambda: "eu has reached no majority" in diverted(eu))
+    assert not diverted(us)
+    await eu.put("taken", b"x")
+    await when_cut_off(eu, "serve")
+    assert not diverted(eu)
+    await when_cut_off(eu, "divert")
+    monkeypatch.setattr(isolation, "LEASE_MS", 3_600_000)
+    assert not diverted(eu)
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    three.wires.heal()
+    await until(lambda: not diverted(eu))
+
+
+async def test_one_of_two_keeps_its_clients_and_the_plan_says_so(two: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, us = two.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 0)
+    await when_cut_off(eu, "refuse-writes")
+    two.wires.cut("eu", "us")
+    await sees(two, eu, Partition.SPLIT)
+    await eu.put("taken", b"x")
+    assert not diverted(eu)
+    assert "two regions cannot know" in (await Run(us, "fence", region="eu").plan(force=True)).job.plan.lines[1]
+
+
+async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, us, _ = world.sites
+    monkeypatch.setattr(isolation, "LEASE_MS", 1_500)
+    monkeypatch.setattr(isolation, "CLOCKS_APART_MS", 0)
+    await when_cut_off(eu, "refuse-writes")
+
+    async def reported() -> bool:
+        return bool((await us.parts.failover.matrix()).lease_ms(eu.region))
+
+    await world.eventually(reported)
+
+
+async def test_no_write_is_taken_once_the_failover_of_a_leasing_region_is_done(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Eu still probes the witness, and hears of nothing else."""
+    eu, us, _ = three.sites
+    await leasing(three, monkeypatch)
+
+    def meddle(source: str, target: str, request: Any) -> Any:
+        if "eu" in {source, target} and not (isinstance(request, Probe) and target == "ap"):
+            raise Unavailable("test.cut", "cut")
+        return request
+
+    three.wires.meddle = meddle
+    assert "eu takes no writes" in await Run(us, "fence", region="eu").whole()
+    assert own(eu).state is RegionState.ACTIVE
+    with pytest.raises(Unavailable, match="eu has reached no majority"):
+        await eu.put("late", b"x")
+    hold_objects(three)
+    await until(lambda: own(eu).epoch == 2)
+    await opens(eu)
+    await until(lambda: not diverted(eu))
+
+
+async def test_a_write_is_not_acknowledged_when_the_lease_ends_under_it(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu = three.sites[0]
+    monkeypatch.setattr(isolation, "LEASE_MS", 3_600_000)
+    await when_cut_off(eu, "refuse-writes")
+    await until(eu.meta.view.outlook)
+
+    async def write() -> None:
+        monkeypatch.setattr(isolation, "LEASE_MS", 0)
+
+    with pytest.raises(OutcomeUnknown, match="no majority"):
+        await eu.node.context.gate.write(write, deadline=soon())
+
+
+async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off(three: World) -> None:
+    eu, us, _ = three.sites
+    three.wires.cut("eu", "us", "ap")
+    assert "not known yet" in await Run(us, "fence", region="eu").whole()
+    assert not charter(us).failovers[0].is_risk_known
+    first = await eu.put("a", b"12")
+    await eu.put("b", bytes(100_000))
+    last = await eu.put("c", b"345")
+    eu.workers.pause(AutoFailover.name)
+    three.wires.heal()
+    await us.put("meanwhile", b"y")
+    await three.eventually(lambda: eu.get("meanwhile"))
+    await until(lambda: own(eu).epoch == 2)
+    await eu.parts.sender.work()
+    with pytest.raises(Unavailable, match="first counts"):
+        await eu.parts.sender.replicator(us.region, eu.meta.view.bucket(BUCKET)).carry(Slot(key="a", name=NULL_VERSION))
+    eu.workers.resume(AutoFailover.name)
+    await opens(eu)
+    record = charter(eu).failovers[0]
+    assert (record.is_risk_known, record.risk.operations, record.risk.bytes) == (True, 3, 100_005)
+    assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
+
+
+async def test_the_rpo_stays_not_known_when_the_region_has_sent_before_it_could_count(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(sender, "COUNT_SECONDS", 0)
+    three.wires.cut("eu", "us", "ap")
+    await Run(us, "fence", region="eu").whole()
+    await eu.put("unsent", b"x")
+    eu.workers.pause(AutoFailover.name)
+    three.wires.heal()
+    await three.eventually(lambda: us.get("unsent"))
+    eu.workers.resume(AutoFailover.name)
+    await opens(eu)
+    assert not charter(eu).failovers[0].is_risk_known
+
+
+async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(two: World) -> None:
+    eu, us = two.sites
+    await eu.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=50)), deadline=soon())
+    await us.put("large", bytes(100))
+    await until(lambda: us.rows("SELECT 1 FROM debts WHERE parked"))
+    standing = partial(eu.parts.failover.gate.standing, charter(eu), us.region, eu.region, without_parked=True)
+    mark = (await standing()).mark
+    hold_objects(two, "us")
+    await us.put("later", b"x")
+    assert [(await standing(mark=one)).is_settled for one in (mark, 0)] == [True, False]

@@ -1,0 +1,125 @@
+"""A region that catches up on old disks takes nobody's place. These regions run in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from dwd.api.admin.rpc.bucket_regions import BucketRegionsServicer
+from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.failovers import FailoverKind
+from dwd.base.regions import RegionState
+from dwd.base.replication import REPLICATION, Replication, Rule, encode_replication
+from dwd.objects.documents import keep_document
+from dwd.objects.replication import set_destinations
+from dwd.pb.admin.v1.bucket_regions_pb2 import SetBucketRegionsRequest
+from dwd.regions.failover import planned
+from dwd.regions.failover.removal import RegionRemoveKind
+from dwd.regions.replication.anti_entropy import Bookmark
+from dwd.regions.replication.rollback.purge import Purge
+from tests.fakes.regions import BUCKET, USER
+from tests.fakes.solo_job import SoloJob, carry_out
+from tests.sim.regions.nemesis import Nemesis
+from tests.sim.regions.site import Site
+from tests.unit.regions.conflicts.test_retention import in_three_regions, lose
+from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, caught_up, in_two_regions, keys, put
+
+pytestmark = pytest.mark.slow
+
+US = {"region": "us"}
+stalled_purge = patch.object(Purge, "run", side_effect=Unavailable("test.stalled", "the purge takes its time"))
+
+
+async def configure(site: Site, **wish: Any) -> None:
+    context: Any = SimpleNamespace(regions=site.parts, objects=site.objects, deadline=site.soon)
+    await BucketRegionsServicer(context).SetBucketRegions(SetBucketRegionsRequest(bucket=BUCKET, **wish), context)
+
+
+async def lose_a_write(site: Site) -> None:
+    await asyncio.sleep(SETTLE_SECONDS)
+    restore = site.back_up()
+    await put(site, "later")
+    await asyncio.sleep(SETTLE_SECONDS)
+    restore()
+    await asyncio.sleep(4)
+    assert "old disks" in site.regions.why_not_ready()
+
+
+@in_two_regions
+async def test_removal_is_refused_until_the_remaining_region_has_caught_up(eu: Site, us: Site, net: Nemesis) -> None:
+    await carry_out(planned.PlannedKind(eu.parts.failover, FailoverKind.DRAIN), US)
+    earlier = SoloJob(await RegionRemoveKind(eu.parts.failover).plan(US, force=False), US)
+    with stalled_purge:
+        await lose_a_write(eu)
+        kind = RegionRemoveKind(eu.parts.failover)
+        with pytest.raises(SafetyRefused, match="old disks"):
+            await kind.plan(US, force=False)
+        with pytest.raises(SafetyRefused, match="old disks"):
+            await kind.run(earlier)
+        assert "lose later writes" in (await kind.plan(US, force=True)).warnings[0]
+    await caught_up(eu)
+    await carry_out(kind, US)
+    assert keys(eu) == {"later"}
+
+
+@in_two_regions
+async def test_planned_failover_sends_no_clients_to_old_disks(eu: Site, us: Site, net: Nemesis) -> None:
+    kind = planned.PlannedKind(us.parts.failover, FailoverKind.PLANNED)
+    earlier = SoloJob(await kind.plan(US, force=False), US)
+    with stalled_purge:
+        await lose_a_write(eu)
+        with pytest.raises(SafetyRefused, match="old disks"):
+            await kind.plan(US, force=True)
+        with patch.object(earlier, "wait", side_effect=TimeoutError), pytest.raises(TimeoutError):
+            await kind.run(earlier)
+        assert "old disks" in earlier.blockers[0]
+        earlier.step = planned.STEPS.index(planned.STOP)
+        await kind.run(earlier)
+        earlier.step = planned.STEPS.index(planned.DELIVER)
+        with patch.object(planned, "CLOSED_MS_MAX", -1), pytest.raises(Conflict, match="old disks"):
+            await kind.run(earlier)
+
+
+@in_two_regions
+async def test_region_that_leaves_a_bucket_keeps_what_old_disks_lack(eu: Site, us: Site, net: Nemesis) -> None:
+    with stalled_purge:
+        await lose_a_write(eu)
+        with pytest.raises(SafetyRefused, match="may still need the copies in us"):
+            await configure(us, regions=["eu"])
+        settings = encode_replication(Replication(regions=("eu",)))  # as if eu had been silent
+        await keep_document(us.context, BUCKET, REPLICATION, settings, deadline=us.soon())
+        await asyncio.sleep(4)
+        with pytest.raises(Unavailable, match="old disks"):
+            await us.parts.leaving.plan({"bucket": BUCKET}, force=True)
+    await caught_up(eu)
+    with pytest.raises(Conflict, match="no holder") as refused:
+        await carry_out(us.parts.leaving, {"bucket": BUCKET})
+    assert "old disks" in refused.value.hint
+    await configure(us, everywhere=True)
+    await asyncio.sleep(4)
+    await us.parts.anti_entropy.compare(us.region, eu.region, Bookmark(), mend=True)  # as `dwctl geo sync` does
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert keys(eu) == {"later"}
+
+
+@in_three_regions
+async def test_replication_rules_take_no_source_from_old_disks(eu: Site, us: Site, net: Nemesis) -> None:
+    with stalled_purge:
+        await lose_a_write(eu)
+        with pytest.raises(SafetyRefused, match="may still need the copies in ap"):
+            await set_destinations(us.context, USER, BUCKET, (Rule(region="eu"),), deadline=us.soon())
+
+
+@in_three_regions
+async def test_warning_names_an_unfinished_purge_and_the_other_peers(eu: Site, us: Site, net: Nemesis) -> None:
+    with stalled_purge:
+        await lose_a_write(eu)
+        await lose(us, net, RegionState.REMOVED)
+        await asyncio.sleep(SETTLE_SECONDS)
+        ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
+    assert "deleted or disposed of may be served again" in text
+    assert "only once catching up with ap has ended" in text

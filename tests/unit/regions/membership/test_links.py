@@ -1,0 +1,164 @@
+"""Links over real gRPC: who is taken for whom."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable, VersionRefused
+from dwd.base.ids import ClusterId, NodeId, RegionId
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.regions.membership.messages import CharterNews, Greeting
+from dwd.regions.membership.ports import A, Ask
+from dwd.regions.membership.rpc.links import GrpcLinks
+from dwd.regions.replication.messages import Offer
+from tests.fakes.meta_nodes import CLOCK, soon
+
+EU, US, AP, STRANGER = (create_authority(ClusterId(f"{number:032x}"), clock=CLOCK) for number in range(1, 5))
+HELLO, OFFER = Greeting(revision=1), Offer(bucket="b", identity=1, versions=())
+
+
+def node_of(authority: Authority) -> Credential:
+    request = request_certificate()
+    certificate = authority.sign_node(request.request, NodeId(7), clock=CLOCK)
+    return Credential(
+        cluster_id=authority.cluster_id, authority=authority.certificate, certificate=certificate, key=request.key
+    )
+
+
+class Listening:
+    """Region eu, which answers a greeting with the number of the region that it took the caller for."""
+
+    def __init__(self) -> None:
+        self.regions = [
+            Region(number=RegionId(number), name=name, cluster=one.cluster_id, authorities=one.certificate.decode())
+            for number, (name, one) in enumerate((("eu", EU), ("us", US), ("ap", AP)), start=1)
+        ]
+        self.caller = self.federation(1)
+        self.address = ""
+        self.links = GrpcLinks(
+            listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=self.federation, clock=CLOCK
+        )
+
+        async def greeted(sender: Region, _: Greeting) -> CharterNews:
+            return CharterNews(revision=sender.number)
+
+        async def offered(_sender: Region, _: Offer) -> None:
+            raise NotFound("test.heard", "the handler ran")
+
+        self.links.serve(Greeting, greeted)
+        self.links.serve(Offer, offered)
+
+    def federation(self, own: int = 0) -> Federation:
+        return Federation(
+            own=self.regions[own], charter=FederationConfig(identity="f", revision=1, regions=tuple(self.regions))
+        )
+
+    def change_us(self, **how: Any) -> None:
+        self.regions[1] = replace(self.regions[1], **how)
+        self.links.charter_changed()
+
+    async def asked(self, credential: Credential, request: Ask[A], *, meant: int = 0, also: tuple[str, ...] = ()) -> A:
+        links = GrpcLinks(listen="", proxies={}, credential=credential, federation=lambda: self.caller, clock=CLOCK)
+        try:
+            region = replace(self.regions[meant], endpoints=(self.address, *also))
+            return await links.ask(region, request, deadline=soon())
+        finally:
+            await links.close()
+
+
+@pytest.fixture
+async def eu() -> AsyncIterator[Listening]:
+    made = Listening()
+    made.address = f"127.0.0.1:{await made.links.start()}"
+    yield made
+    await made.links.close()
+
+
+async def test_caller_is_the_region_whose_authority_signed_for_it(eu: Listening) -> None:
+    assert [(await eu.asked(node_of(one), HELLO)).revision for one in (US, AP)] == [2, 3]
+
+
+IMPOSTORS = {
+    "a stranger": (node_of(replace(STRANGER, cluster_id=US.cluster_id)), "federation.unreachable"),
+    "one region as another": (node_of(replace(AP, cluster_id=US.cluster_id)), "security.wrong_cluster"),
+    "an operator": (US.issue_operator("ann", clock=CLOCK), "federation.stranger"),
+    "a token of another region": (US.issue_join("t", clock=CLOCK, minutes=600), "federation.stranger"),
+    "a token of this region": (EU.issue_join("t", clock=CLOCK, minutes=600), "federation.method"),
+}
+
+
+@pytest.mark.parametrize("who", IMPOSTORS)
+async def test_nobody_else_is_answered(eu: Listening, who: str) -> None:
+    credential, code = IMPOSTORS[who]
+    with pytest.raises(DwError) as raised:
+        await eu.asked(credential, HELLO)
+    assert raised.value.code == code
+
+
+async def test_nothing_is_sent_when_another_region_answers_at_the_endpoint(eu: Listening) -> None:
+    with pytest.raises(Unavailable):
+        await eu.asked(node_of(US), HELLO, meant=2)
+
+
+async def test_fenced_or_removed_region_may_only_ask_for_the_news(eu: Listening) -> None:
+    with pytest.raises(NotFound):
+        await eu.asked(node_of(US), OFFER)
+    eu.change_us(epoch=2)
+    with pytest.raises(Unavailable, match=r"federation\.fenced"):
+        await eu.asked(node_of(US), OFFER)
+    eu.change_us(state=RegionState.REMOVED)
+    with pytest.raises(PermissionDenied):
+        await eu.asked(node_of(US), OFFER)
+    assert (await eu.asked(node_of(US), HELLO)).revision == 2
+
+
+async def test_new_authority_is_trusted_once_the_charter_names_it(eu: Listening) -> None:
+    new = create_authority(US.cluster_id, clock=CLOCK)
+    eu.change_us(authorities=(US.certificate + new.certificate).decode())
+    assert [(await eu.asked(node_of(one), HELLO)).revision for one in (US, new)] == [2, 2]
+
+
+async def test_next_endpoint_is_asked_when_one_is_dead(eu: Listening) -> None:
+    with socket.socket() as dead:
+        dead.bind(("127.0.0.1", 0))
+        assert (await eu.asked(node_of(US), HELLO, also=(f"127.0.0.1:{dead.getsockname()[1]}",))).revision == 2
+
+
+async def test_region_is_too_old_for_a_request_only_when_all_its_endpoints_are(eu: Listening) -> None:
+    older = GrpcLinks(listen="127.0.0.1:0", proxies={}, credential=node_of(EU), federation=eu.federation, clock=CLOCK)
+    address = f"127.0.0.1:{await older.start()}"
+    try:
+        assert (await eu.asked(node_of(US), HELLO, also=(address,))).revision == 2
+        await eu.links.close()
+        with pytest.raises(Unavailable):
+            await eu.asked(node_of(US), HELLO, also=(address,))
+        eu.address = address
+        with pytest.raises(VersionRefused):
+            await eu.asked(node_of(US), HELLO)
+    finally:
+        await older.close()
+
+
+async def test_endpoint_at_a_forbidden_address_is_never_dialled(eu: Listening) -> None:
+    allowed, eu.address = eu.address, eu.address.replace("127.0.0.1", "0.0.0.0")
+    with pytest.raises(Unavailable, match="is not allowed"):
+        await eu.asked(node_of(US), HELLO)
+    assert "is not allowed" in await eu.links.knock(eu.address)
+    assert (await eu.asked(node_of(US), HELLO, also=(allowed,))).revision == 2
+
+
+async def test_an_endpoint_passes_only_when_it_leads_to_the_own_cluster(
+    eu: Listening, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("dwd.regions.membership.rpc.links.KNOCK_SECONDS", 60)
+    us = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: None, clock=CLOCK)
+    assert not await eu.links.knock(eu.address)
+    assert await us.knock(eu.address)
+    assert await eu.links.knock("127.0.0.1:1")

@@ -1,3 +1,0 @@
-from tests.twins.sql_worker import sql
-
-__all__ = ["sql"]
