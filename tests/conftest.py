@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import structlog
 
+import dwd.node.features  # noqa: F401 - it registers services, jobs and settings
 from tests.integration.forked import forking
 from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
 

@@ -7,13 +7,13 @@ from textwrap import fill
 
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, filled
-from dwd.features.alerting.rules.table import RULES, SECTIONS
+from dwd.features.alerting.rules.table import all_rules, rule_sections
 
 COLUMNS = 120
 HEAD = f"""\
 # Alerts
 
-`make docs` writes this page from the table of {len(RULES)} rules. The cluster evaluates them itself
+`make docs` writes this page from the table of {len(all_rules())} rules. The cluster evaluates them itself
 ([how](design/alert-rules.md)), and [Prometheus can](../deploy/prometheus/rules.yaml) too.
 
 Critical means that somebody must act now, Warning on the next working day, and Info not at all. An alert carries its
@@ -24,8 +24,8 @@ command with the words in capitals filled in.
 def reference() -> str:
     """Returns the text of docs/alerts.md."""
     lines = [HEAD, "| alert | severity | says |", "| --- | --- | --- |"]
-    lines += (f"| {_link(rule.name)} | {rule.severity.title} | {rule.summary_of(())} |" for rule in RULES)
-    for title, rules in SECTIONS.items():
+    lines += (f"| {_link(rule.name)} | {rule.severity.title} | {rule.summary_of(())} |" for rule in all_rules())
+    for title, rules in rule_sections().items():
         lines += ("", f"## {title}")
         lines += (line for rule in rules for paragraph in _paragraphs(rule) for line in ("", paragraph))
     return "\n".join(lines) + "\n"

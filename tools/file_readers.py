@@ -10,21 +10,25 @@ ALLOWED = {
     "a program that stands alone": "dwd/base/formats/audit/verifier.py",
     "answers and keys at a terminal": "dwctl/output.py",
     "objects, archives and signed files, which are streamed as bytes": """
-        dwctl/commands/objects/bucket_rules.py:_head dwctl/commands/features/compliance/evidence.py:verify dwctl/commands/objects/object_.py:put
-        dwctl/copying/ dwd/features/vulnerabilities/database_builder.py:_files dwd/features/vulnerabilities/inputs.py:_consult
-        dwd/features/backup/repository/targets/directory.py dwd/features/upgrade/slots/artefact.py
+        dwctl/commands/features/compliance/evidence.py:verify dwctl/commands/objects/bucket_rules.py:_head
+        dwctl/commands/objects/object_.py:put dwctl/copying/ dwd/features/backup/repository/targets/directory.py
+        dwd/features/upgrade/slots/artefact.py dwd/features/vulnerabilities/database_builder.py:_files
+        dwd/features/vulnerabilities/inputs.py:_consult
     """,
     "files of the kernel, of Kubernetes or of the package": """
-        dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/features/compliance/reports/library.py dwd/base/requirements.py
-        dwd/api/console/rendering.py dwd/features/diagnosis/system.py dwd/features/runbooks/library.py dwd/features/drills/scratch/
+        dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/api/console/rendering.py
+        dwd/base/former_paths.py dwd/base/requirements.py dwd/features/compliance/reports/library.py
+        dwd/features/diagnosis/system.py dwd/features/drills/scratch/ dwd/features/runbooks/library.py
         dwd/features/upgrade/kubernetes/api.py dwd/meta/store/database.py dwd/node/gateway_workers/build.py dwd/runtime/
     """,
     "files that dwd or dwctl wrote for itself": """
-        dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/features/compliance/enforcement/checks/crypto.py dwd/blocks/devices/
-        dwd/features/drills/scenarios/corruption.py dwd/node/devices.py dwd/features/backup/restore/wiring.py dwd/node/initialise.py
-        dwd/node/join.py dwd/node/pod.py dwd/node/quickstart.py dwd/node/starts.py dwd/raft/snapshots/
-        dwd/net/pki/identity.py dwd/features/upgrade/slots/examiner.py dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
-        dwd/features/upgrade/slots/release_directory.py:locked dwd/features/upgrade/slots/release_directory.py:origin dwd/testing/ dwd/features/upgrade/offline/images.py
+        dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/blocks/devices/ dwd/features/backup/wiring.py
+        dwd/features/compliance/enforcement/checks/crypto.py dwd/features/drills/scenarios/corruption.py
+        dwd/features/upgrade/offline/images.py dwd/features/upgrade/slots/examiner.py
+        dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
+        dwd/features/upgrade/slots/release_directory.py:locked dwd/features/upgrade/slots/release_directory.py:origin
+        dwd/net/pki/identity.py dwd/node/devices.py dwd/node/initialise.py dwd/node/join.py dwd/node/pod.py
+        dwd/node/quickstart.py dwd/node/starts.py dwd/raft/snapshots/ dwd/testing/
     """,
 }
 """The folders, modules and functions that may, by their reason."""

@@ -17,7 +17,7 @@ from dwd.features.alerting.core.conditions.limits import Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal
 from dwd.features.alerting.core.rule import Rule, filled
 from dwd.features.alerting.rules.signals import STARTS, UPTIME
-from dwd.features.alerting.rules.table import SECTIONS
+from dwd.features.alerting.rules.table import rule_sections
 from dwd.features.metrics.promql import duration, promql, selector
 from dwd.runtime.observability.query import NODE
 from tools import metrics
@@ -34,7 +34,7 @@ def document() -> str:
     metrics.declared()  # a query can be written only once its metric is known
     groups = [
         {"name": f"dwd: {title.lower()}", "rules": [entry for rule in rules for entry in _entries(rule)]}
-        for title, rules in SECTIONS.items()
+        for title, rules in rule_sections().items()
     ]
     return HEAD + yaml.safe_dump({"groups": groups}, sort_keys=False, width=1 << 16)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import fill
 
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.policy import TIERS
 from dwd.base.settings.declaration import AnySetting
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from textwrap import fill
 
-from dwd.api.plugins.access import EVERYBODY, METHODS, PREFIX, role_name
+from dwd.api.plugins.access import EVERYBODY, PREFIX, role_name
+from dwd.api.plugins.registry import METHODS
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.tables import NARROWING, TABLES, TIME
 from dwd.features.sql.tables.buckets import FOR_OPERATORS

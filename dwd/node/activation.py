@@ -21,7 +21,8 @@ from dwd.net.rpc.channels import Channels
 from dwd.node.config.settings import Settings
 from dwd.node.data_marker import read_marker
 from dwd.node.examination import examiner_of
-from dwd.node.paths import Paths, paths_of
+from dwd.node.paths import paths_of
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 WAIT_SECONDS = 900.0

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, asynccontextmanager, contextmanager
-from functools import partial
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.bootstrap import Bootstrapper
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.keys import Keys
-from dwd.features.audit.recording.quota import Quota
 from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.replicas import Replicas
 from dwd.features.audit.recording.spool import Spool
@@ -20,7 +18,6 @@ from dwd.meta.local import LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.rpc.state_check import GrpcStateCheck
 from dwd.meta.state_check import StateChecker
-from dwd.meta.store.databases import Databases
 from dwd.node.context import NodeContext
 from dwd.node.network import Network
 from dwd.raft.core.types import NO_REPLICA
@@ -59,17 +56,3 @@ async def open_trail(
         stack.enter_context(metrics.exported(recorder.standing))
         async with recorder.running(node_context.on_fatal):
             yield parts
-
-
-@contextmanager
-def trail_quota(node_context: NodeContext, meta: MetaClient, databases: Databases) -> Iterator[Quota]:
-    """Yields the worker, and feeds its gauge meanwhile."""
-    disk = partial(node_context.files.free_bytes, node_context.paths.data)
-    quota = Quota(
-        node=node_context.identity.node_id, meta=meta, databases=databases, disk=disk, clock=node_context.clock
-    )
-    unwatch = metrics.FULL.watch(lambda: [(int(quota.limit()), {})])
-    try:
-        yield quota
-    finally:
-        unwatch()

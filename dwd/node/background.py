@@ -29,15 +29,13 @@ from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.events.build import reporter
+from dwd.cluster.failover.context import LocalContext
 from dwd.cluster.sharding.context import ShardContext
-from dwd.features.backup.context import DrContext
-from dwd.features.backup.restore.wiring import restore_workers
-from dwd.features.backup.wiring import dr_context, dr_workers
-from dwd.features.upgrade.wiring import NodeUpgrades
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.jobs.store import JobStore
 from dwd.meta.jobs.sweep import FenceSweeper
 from dwd.meta.rpc.state_check import GrpcStateCheck
 from dwd.meta.workers.checkpoint import CheckpointWorker
@@ -55,8 +53,7 @@ from dwd.node.context import NodeContext
 from dwd.node.control_topology import ControlTopology
 from dwd.node.discovery import discovery_worker
 from dwd.node.healing import follow_pace, open_healing, scrub_days, scrub_worker
-from dwd.node.job_context import build_job_context
-from dwd.node.jobs import NodeJobs
+from dwd.node.job_runner import is_finalizing, job_runner
 from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
@@ -68,14 +65,13 @@ from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
 from dwd.node.sharding import shard_context, shard_workers
 from dwd.node.storage import Storage
-from dwd.node.survival import survival_context
+from dwd.node.survival import failover_context, survival_context
 from dwd.objects.service import ObjectService
 from dwd.objects.tiering.remote_tiers import RemoteTiers
-from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.remotes import Remotes
 from dwd.raft.rpc.admin_client import create_replica, drop_replica
 from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.allocator import TrimWorker
-from dwd.runtime.observability.query import MetricHistory
 from dwd.runtime.pacing import PACE_DEFAULT, PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
@@ -108,7 +104,6 @@ PACES = {
     "meta.liveness": PACE_FULL,
     "meta.checkpoint": PACE_FULL,
     "meta.scan": SCAN_PACE,
-    "backup.archive": PACE_FULL,
     "blocks.repair": PACE_FULL,
     "objects.notify": PACE_FULL,
     "objects.outbox": PACE_FULL,
@@ -136,11 +131,13 @@ class Background:
     objects: ObjectService
     depots: RemoteTiers
     regions: NodeRegions
-    dr: DrContext
+    remotes: Remotes
+    purges: PurgeRouter
     shards: ShardContext
-    jobs: NodeJobs
+    jobs: JobStore
+    runner: JobRunner
     survival: SurvivalContext
-    upgrades: NodeUpgrades
+    failover: LocalContext
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
@@ -148,7 +145,7 @@ class Background:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata, history: MetricHistory
+        cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata
     ) -> AsyncIterator[Background]:
         """Register the fragment service; nothing works yet."""
         async with AsyncExitStack() as stack:
@@ -171,14 +168,8 @@ class Background:
             workers = WorkerRunner(tasks, node_context.clock, node_context.rng)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
-            places = BucketOpener(objects=objects, remotes=remotes, clock=node_context.clock)
-            dr = dr_context(node_context, context, remotes, lambda: jobs.book)
-            shards = shard_context(node_context, network, metadata, lambda: jobs.book)
-            purges, region = PurgeRouter(topology, storage.fragments, remote), regions.parts
-            parts = build_job_context(
-                node_context, network, metadata, topology, store, router, purges, places, region, dr, shards, history
-            )
-            jobs: NodeJobs = await stack.enter_async_context(NodeJobs.open(node_context, parts))
+            jobs = JobStore(meta=metadata.client, kinds=(), clock=node_context.clock)
+            failover = failover_context(node_context, network, metadata, topology)
             yield cls(
                 node_context=node_context,
                 network=network,
@@ -195,11 +186,13 @@ class Background:
                 regions=regions,
                 objects=objects,
                 depots=depots,
-                dr=dr,
-                shards=shards,
+                remotes=remotes,
+                purges=PurgeRouter(topology, storage.fragments, remote),
+                shards=shard_context(node_context, network, metadata, jobs),
                 jobs=jobs,
-                survival=survival_context(node_context, metadata, parts.failover, jobs.book),
-                upgrades=parts.upgrades,
+                runner=await stack.enter_async_context(job_runner(node_context, metadata.client)),
+                survival=survival_context(node_context, metadata, failover, jobs),
+                failover=failover,
                 tasks=tasks,
                 workers=workers,
                 finder=discovery_worker(node_context, network, metadata.host),
@@ -224,20 +217,18 @@ class Background:
             objects = object_workers(
                 self.node_context, self.metadata, self.catalogue, self.store, self.depots, self.tasks
             )
-            recovery = (*dr_workers(self.dr), *restore_workers(self.node_context, self.dr))
             survival = (self.survival.autopilot, self.survival.maintenance)
-            for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *recovery, *survival):
+            for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *survival):
                 self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
             self.healing.queue.on_offer = lambda: self.workers.wake(self.healing.worker.name)
             follow_pace(view, self.storage, self.node_context.identity.node_id)
             for name in WOKEN_BY_CONTROL:
                 view.watch(lambda name=name: self.workers.wake(name))  # type: ignore[misc]
-            for name in (JobRunner.name, self.upgrades.tending.name):
-                view.watch(partial(self.workers.wake, name), frozenset({Part.JOBS}))
+            view.watch(partial(self.workers.wake, JobRunner.name), frozenset({Part.JOBS}))
 
         unwatch = view.watch(begin)
         begin()
-        self.regions.start(self.jobs.book)
+        self.regions.start(self.jobs)
 
     def _local_workers(self) -> tuple[Worker, ...]:
         node_context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
@@ -312,15 +303,14 @@ class Background:
             ),
             *shard_workers(node_context, self.network, self.metadata, self.shards),
             VersionWorker(
-                host=self.metadata.host, client=meta, clock=node_context.clock, finalizing=self.upgrades.is_finalizing
+                host=self.metadata.host, client=meta, clock=node_context.clock, finalizing=partial(is_finalizing, meta)
             ),
             UpkeepWorker(client=meta, clock=node_context.clock),
             DeletionWorker(client=meta, clock=node_context.clock),
             reporter(node_context.identity.node_id, meta, self.metadata.host, self.healing, node_context.clock),
             self.metadata.trail_parts.founder,
             self.metadata.trail_parts.root_signer,
-            self.jobs.runner,
-            self.upgrades.tending,
+            self.runner,
             FenceSweeper(meta=meta, clock=node_context.clock),
             ScanWorker(host=self.metadata.host, audit=self.metadata.audit),
             CheckpointWorker(

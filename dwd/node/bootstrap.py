@@ -22,9 +22,9 @@ from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.identity import Identity
 from dwd.node.initialise import Bootstrap
-from dwd.node.paths import Paths
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
+from dwd.runtime.config.paths import Paths
 
 BOOTSTRAP_SECONDS = 30.0
 FOUNDED_AT_ONCE = 8

@@ -14,8 +14,9 @@ from dwd.net.pki import identity
 from dwd.node.config.check import check
 from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
-from dwd.node.paths import Paths, check_owner, paths_of
+from dwd.node.paths import check_owner, paths_of
 from dwd.runtime import portable
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.processes import listening_ports, lock_holder
 

@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from functools import partial
 from urllib.parse import urlsplit
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.mount import Console
 from dwd.api.console.options import ROOT, ConsoleOptions
 from dwd.api.console.rpc.servicer import ConsoleServicer
 from dwd.api.console.sessions import Links
+from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import ControlTokens
 from dwd.api.rest.server import RestServer
 from dwd.base.ids import hex_id
-from dwd.net.middleware.chain import Middleware
+from dwd.features.context import FeatureContext
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.values import Address
 
 
-def mount_console(
-    rest: RestServer, settings: Settings, context: AdminContext, servicers: Sequence[object], middleware: Middleware
-) -> None:
+def mount_console(rest: RestServer, settings: Settings, context: FeatureContext) -> None:
     """Serves the console from the admin listener, unless the settings switch it off."""
     if not settings.console.enabled:
         return
@@ -33,9 +31,7 @@ def mount_console(
             return settings.console.url
         return f"{'https' if settings.tls.admin_certificate else 'http'}://{Address(host=host, port=rest.port)}"
 
-    for servicer in servicers:
-        if isinstance(servicer, ConsoleServicer):
-            servicer.offer(links, origin)
+    context.components[Links] = links, origin
     public = urlsplit(settings.console.url).hostname or host
     options = ConsoleOptions(
         node=hex_id(context.node),
@@ -46,12 +42,16 @@ def mount_console(
         ConsoleContext(
             options=options,
             clock=context.clock,
-            servicers=servicers,
+            servicers=context.servicer,
             links=links,
             tokens=ControlTokens(meta.view, meta.freshness),
             role_of=context.role_of,
             ensure_fresh=meta.freshness.ensure,
-            middleware=middleware,
-            logoff_seconds=context.compliance.sessions.logoff_seconds,
+            middleware=context.middleware,
+            logoff_seconds=partial(session_seconds_max, context),
         )
     )
+
+
+def console_servicer(context: FeatureContext) -> ConsoleServicer:
+    return ConsoleServicer(context, context.components.get(Links))

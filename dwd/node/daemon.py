@@ -16,12 +16,13 @@ from contextlib import AsyncExitStack
 import structlog
 
 from dwd.base.ids import hex_id
-from dwd.features.metrics.wiring import NodeHistory
 from dwd.node.background import Background
 from dwd.node.bootstrap import found_groups, propose_cluster, raise_versions
 from dwd.node.collector import MetricsPush, tracing_to_collector
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext, load_context
+from dwd.node.feature_host import running_workers
+from dwd.node.features import FEATURES
 from dwd.node.initialise import load_bootstrap
 from dwd.node.listeners import Listeners
 from dwd.node.metadata import Metadata
@@ -78,15 +79,10 @@ class Daemon:
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
-        history = await stack.enter_async_context(NodeHistory.open(node_context, network, metadata))
         collector = await stack.enter_async_context(tracing_to_collector(self._settings, metadata.client.view))
-        background = await stack.enter_async_context(
-            Background.open(node_context, network, storage, metadata, history.cluster)
-        )
+        background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
-        listeners = await stack.enter_async_context(
-            Listeners.open(node_context, network, metadata, background, history, lag, shutdown)
-        )
+        listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown))
         self._listeners = listeners
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         if bootstrap is not None:
@@ -102,9 +98,9 @@ class Daemon:
             )
             await raise_versions(metadata.client, bootstrap, node_context.clock)
             await metadata.trail_parts.founder.work()
-        background.workers.add(history.worker)
         background.workers.add(window)
         background.start(listeners.addresses)
+        await stack.enter_async_context(running_workers(listeners.context, FEATURES))
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
         self._shutdown = shutdown
@@ -141,7 +137,7 @@ class Daemon:
         self._fail(error)
 
     async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
-        while not listeners.health.started().passed:  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
+        while not listeners.context.health.started().passed:  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)
         self._notifier.ready(f"node {node_context.settings.node.name} serves S3 on {listeners.addresses.s3}")
         _log.info("ready")

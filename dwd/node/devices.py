@@ -26,9 +26,9 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
 from dwd.blocks.devices.marker import MARKER, Marker, format_device, read_marker
 from dwd.node.announce import LocalDevice, weight_of
-from dwd.node.paths import Paths
 from dwd.node.starts import StartTokens
 from dwd.runtime import portable
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private

@@ -7,7 +7,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
-from dwd.api.plugins.access import METHODS, NODE_SERVICES, Access, require_method
+from dwd.api.plugins.access import NODE_SERVICES, Access
+from dwd.api.plugins.registry import METHODS, require_method
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology

@@ -13,7 +13,7 @@ from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 from dwd.node.config.faults import Fault
 from dwd.node.config.load import load_with_faults
 from dwd.node.config.settings import supervisor_clashes
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 
 
 def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:

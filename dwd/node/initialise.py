@@ -17,6 +17,7 @@ from typing import Any
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import AlreadyExists, Corrupt
 from dwd.base.ids import ID_BITS, ClusterId, NodeId, hex_id
+from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
 from dwd.meta.core.control.operators import FOUNDER
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret, new_access_key
@@ -28,12 +29,12 @@ from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import parse_identity
 from dwd.node.config.settings import Settings
-from dwd.node.paths import Paths, paths_of
+from dwd.node.paths import paths_of
 from dwd.runtime import portable
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.private_files import write_private
 
 BOOTSTRAP_CONTEXT = b"cluster bootstrap"
-RESTORE_CONTEXT = b"restore order"
 FIRST_USER = "admin"
 
 

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.service import LocalFragments
-from dwd.features.alerting.core.rule import Rule
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import RuleSource
 from dwd.net.rpc.bulk.dialer import Detour
 from dwd.net.rpc.channels import Directory
 from dwd.runtime.clock import SystemClock
@@ -54,4 +53,4 @@ class Ports:
     """Does for bulk lanes what `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
     """Makes what serves the fragments on this node's own devices."""
-    alert_rules: tuple[Rule, ...] = RULES
+    alert_rules: RuleSource = field(default_factory=RuleSource)

@@ -13,7 +13,6 @@ from dwd.base.ids import NodeId
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceView
-from dwd.features.backup.restore.wiring import restore_check
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.background import Background
@@ -57,7 +56,6 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("failover", background.survival.door.why_not_ready)
     health.add_ready("disks", background.regions.why_not_ready)
-    health.add_ready("restore", restore_check(background.node_context, background.dr))
     if background.node_context.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
         health.add_ready("placed", placed)

@@ -37,10 +37,11 @@ from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authorities_of, authority_name
 from dwd.node.config.check import EARLIEST, LATEST
 from dwd.node.config.settings import Settings
-from dwd.node.paths import Paths, claim_data, paths_of
+from dwd.node.paths import claim_data, paths_of
 from dwd.node.recoveries import Recovery, record
 from dwd.node.removal import removed, require_not_removed
 from dwd.node.stopped_control import NO_COPY, StoppedControl, read_stopped
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
 LASTS = timedelta(days=1)

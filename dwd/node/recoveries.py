@@ -16,7 +16,7 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import load_certificate
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
 

@@ -20,7 +20,7 @@ from dwd.base.errors import DwError, PermissionDenied, SafetyRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import Topology
 from dwd.net.pki.identity import Identity
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.worker import Progress
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from dwd.api.points import REST_ENDPOINTS
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.rest.description import description
@@ -12,50 +12,39 @@ from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import probes, region_probes
 from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.api.rest.server import RestServer
-from dwd.base.regions import Federation
+from dwd.api.s3.server import S3Server
 from dwd.base.validation.rates import Rate
 from dwd.base.version import VERSION
-from dwd.features.sql.ports import Queries
-from dwd.features.sql.rest.endpoints import sql_endpoints
-from dwd.features.sql.rest.pages import Pages
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.weight import Weight
 from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.node.background import Background
 from dwd.node.context import NodeContext
-from dwd.node.metadata import Metadata
-from dwd.objects.service import ObjectService
 from dwd.runtime.config.values import Address
-from dwd.runtime.observability.health import Health
 
 
-def rest_server(
-    node_context: NodeContext,
-    metadata: Metadata,
-    objects: ObjectService,
-    servicers: Sequence[object],
-    queries: Queries,
-    health: Health,
-    tls: ReloadingTls | None,
-    why_diverted: Callable[[Federation], str],
-) -> RestServer:
-    """Make the server of the REST API, not started yet. `servicers` are those of the admin API."""
-    view = metadata.client.view
-    weight = Weight(metadata.client, node_context.clock)
+def rest_server(background: Background, context: FeatureContext, tls: ReloadingTls | None) -> RestServer:
+    """Makes the server of the REST API, not started yet."""
+    node_context, health = background.node_context, context.health
+    view = context.meta.view
+    weight = Weight(context.meta, node_context.clock)
     region = region_probes(
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),
         weight.percent,
-        why_diverted,
+        background.regions.why_diverted,
     )
-    authenticator = Authenticator(ControlTokens(view, metadata.client.freshness), node_context.clock)
-    sql = sql_endpoints(queries, authenticator, Pages())
-    endpoints = (*ENDPOINTS, *sql, *admin_endpoints(servicers), *probes(health), *region)
+    authenticator = Authenticator(ControlTokens(view, context.meta.freshness), node_context.clock)
+    added = (one for endpoints_of in REST_ENDPOINTS.all() for one in endpoints_of(context))
+    endpoints = (*ENDPOINTS, *added, *admin_endpoints(context.servicer), *probes(health), *region)
     return RestServer(
-        (*endpoints, description(endpoints, VERSION, admin_tags(servicers))),
-        objects,
+        (*endpoints, description(endpoints, VERSION, admin_tags())),
+        context.objects,
         authenticator,
         node_context.clock,
         _options(node_context, tls),
-        node_context.middleware,
+        context.middleware,
+        context.get(S3Server).meter,
     )
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.cluster.sharding.context import ShardContext
@@ -21,9 +19,7 @@ from dwd.node.network import Network
 from dwd.runtime.worker import Worker
 
 
-def shard_context(
-    node_context: NodeContext, network: Network, metadata: Metadata, jobs: Callable[[], JobStore]
-) -> ShardContext:
+def shard_context(node_context: NodeContext, network: Network, metadata: Metadata, jobs: JobStore) -> ShardContext:
     node, meta, clock = node_context.identity.node_id, metadata.client, node_context.clock
     gauges = Gauges(node=node, host=metadata.host, meta=meta, meter=metadata.databases.meter, clock=clock)
     survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)

@@ -29,7 +29,7 @@ def stand_by() -> None:
 def _run_first_series(config: Path | None) -> int:
     """Does what `dwd run --standby` does in later releases."""
     with importing():
-        from dwd.config.load import load
+        from dwd.config.load import load  # type: ignore[import-not-found]  # the path in 1.0, which runs this
         from dwd.node.main import run_daemon
 
     try:

@@ -22,7 +22,7 @@ import structlog
 
 from dwd.base.clock import Rng
 from dwd.base.errors import DwError
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import write_private
 

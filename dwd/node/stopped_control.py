@@ -15,7 +15,7 @@ from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
 from dwd.meta.store.database import SqliteTx, translated
 from dwd.meta.store.generations import Generations
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
 NO_COPY = "take another node of the cluster, one that was a member for some time"

@@ -30,7 +30,8 @@ from dwd.node import standby
 from dwd.node.config.faults import refuse
 from dwd.node.config.settings import Settings
 from dwd.node.examination import clashes, examiner_of
-from dwd.node.paths import Paths, load_peers, paths_of
+from dwd.node.paths import load_peers, paths_of
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import LogFormat
 from dwd.runtime.config.values import PORT_MAX
 from dwd.runtime.notify import WATCHDOG_SHARE, Notifier

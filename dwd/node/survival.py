@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.admission import Admission
 from dwd.cluster.decommission.gather import Survey
+from dwd.cluster.decommission.rpc.fleet import GrpcFleet
 from dwd.cluster.failover.context import LocalContext
 from dwd.cluster.failover.history import History
 from dwd.cluster.failover.leader_handover import LeaderHandover
@@ -16,11 +17,16 @@ from dwd.cluster.survival.maintenance import Maintenance
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.node.context import NodeContext
+from dwd.node.control_topology import ControlTopology
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 
 
-def failover_context(node_context: NodeContext, network: Network, metadata: Metadata, survey: Survey) -> LocalContext:
+def failover_context(
+    node_context: NodeContext, network: Network, metadata: Metadata, topology: ControlTopology
+) -> LocalContext:
+    fleet = GrpcFleet(node_context.identity.node_id, network.channels, metadata.client.view)
+    survey = Survey(meta=metadata.client, topology=topology, fleet=fleet, clock=node_context.clock)
     history = History(metadata.client, node_context.clock)
     leaderships = GrpcLeaderships(node_context.identity.node_id, metadata.host, network.channels, node_context.clock)
     return LocalContext(

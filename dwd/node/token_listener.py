@@ -5,11 +5,9 @@ Invariant: nothing that nodes call among themselves is admitted here.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-
-from dwd.api.admin.services import Servicer
+from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.tokens import role_of_bearer
-from dwd.api.plugins.access import METHODS, require_method
+from dwd.api.plugins.registry import METHODS, require_method
 from dwd.api.rest.authentication import bearer_of, read_authorization, require_in_force
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
@@ -57,7 +55,7 @@ def token_server(
     node_context: NodeContext,
     certificate: NodeCertificate,
     metadata: Metadata,
-    services: Iterable[Servicer],
+    handlers: AdminHandlers,
     door: CallInterceptor,
 ) -> RpcServer:
     """Makes the server for `[listen] tokens`, not started yet."""
@@ -67,7 +65,6 @@ def token_server(
     address, credential = str(settings.listen.tokens), certificate.identity.credential
     server = RpcServer(address, credential, admission, clock=clock, limits=LIMITS, bearers=admission)
     server.guard_with(door)
-    for servicer in services:
-        server.add(servicer.register)
+    server.add(handlers.register)
     certificate.also_show(server)
     return server

@@ -18,7 +18,7 @@ from dwd.net.pki.identity import mark_finalized
 from dwd.node.context import NodeContext
 from dwd.node.data_marker import read_marker, write_marker
 from dwd.node.metadata import Metadata
-from dwd.node.paths import Paths
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.worker import Progress
 

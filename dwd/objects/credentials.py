@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 
 from dwd.meta.core.control.queries import AccessKeyAnswer
@@ -31,9 +30,9 @@ class ControlCredentials:
     """
 
     def __init__(
-        self, view: ControlView, freshness: Freshness, keyring: Keyring, guests: Mapping[str, Credential] | None = None
+        self, view: ControlView, freshness: Freshness, keyring: Keyring, guests: dict[str, Credential] | None = None
     ) -> None:
-        self._guests = {} if guests is None else guests
+        self.guests = {} if guests is None else guests
         self._view = view
         self._freshness = freshness
         self._keyring = keyring.for_purpose(PURPOSE)
@@ -56,7 +55,7 @@ class ControlCredentials:
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
             self._opened.pop(access_key, None)
-            return self._guests.get(access_key)
+            return self.guests.get(access_key)
         caller = Caller(user=user.name, access_key=access_key, admin=user.admin)
         credential = Credential(caller=caller, secret=decrypt_secret(self._keyring, access_key, key.sealed_secret))
         if len(self._opened) >= OPENED_MAX:

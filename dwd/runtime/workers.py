@@ -116,11 +116,14 @@ class WorkerRunner:
 
     async def remove(self, name: str) -> None:
         """Stop and forget a worker; returns once it has ended. Raises NotFound."""
-        run = self._run(name)
-        del self._runs[name]
-        if run.task is not None:
-            run.task.cancel()
-            await asyncio.wait({run.task})
+        await self.stop(name)
+        self._runs.pop(name, None)
+
+    async def stop(self, name: str) -> None:
+        """Stop a worker; returns once it has ended. Waking it then does nothing. Raises NotFound."""
+        if (task := self._run(name).task) is not None:
+            task.cancel()
+            await asyncio.wait({task})
 
     def wake(self, name: str) -> None:
         """There may be something to do. Raises NotFound."""

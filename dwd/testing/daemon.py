@@ -17,6 +17,7 @@ from typing import Annotated
 
 import typer
 
+from dwd.features.alerting.rules.table import RuleSource
 from dwd.node.cli import main
 from dwd.node.cli_io import ConfigOption
 from dwd.runtime.importing import importing
@@ -56,7 +57,7 @@ def run(
     if faults is not None:
         ports = faulty_ports(settings, faults, ports.disk)
     if hurry_alerts:
-        ports = replace(ports, alert_rules=fast_rules())
+        ports = replace(ports, alert_rules=RuleSource(fast_rules))
     sys.exit(run_daemon(settings, ports))
 
 

@@ -8,7 +8,7 @@ from typing import TypeVar
 from dwd.features.alerting.core.conditions.anomaly import Anomaly
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.rules.signals import STARTS
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.runtime.observability.query import Query
 
 T = TypeVar("T")
@@ -18,7 +18,9 @@ WINDOW_SECONDS = 30
 
 def fast_rules() -> tuple[Rule, ...]:
     """Returns rules that do not wait. Their signals, thresholds and all else are as shipped."""
-    return tuple(replace(rule, condition=_short(rule.condition), for_seconds=0, clear_seconds=0) for rule in RULES)
+    return tuple(
+        replace(rule, condition=_short(rule.condition), for_seconds=0, clear_seconds=0) for rule in all_rules()
+    )
 
 
 def _short(part: T) -> T:

@@ -20,7 +20,7 @@ from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.engine.core import rounds, states
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
 from dwd.features.alerting.engine.core.incidents import AlertContext
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 
 TURN_MS_MAX = 20.0
 STORM = 1_000
@@ -28,7 +28,7 @@ RULE = "NodeDown"
 SCENE = AlertContext(
     cluster="lab",
     cluster_id="ab" * 16,
-    rules={rule.name: rule for rule in RULES},
+    rules={rule.name: rule for rule in all_rules()},
     channels=(Channel(name="pager", kind=Kind.PAGERDUTY), Channel(name="chat", kind=Kind.SLACK)),
 )
 
@@ -36,7 +36,7 @@ SCENE = AlertContext(
 def a_round(holding: int) -> Callable[[Draft], Work[object]]:
     found = tuple(Instance(labels=(("node", f"n{n}"),), value=1, explanation="It is silent.") for n in range(holding))
     judgements = [
-        RuleResult(rule=rule, findings=ConditionResult(instances=found * (rule.name == RULE))) for rule in RULES
+        RuleResult(rule=rule, findings=ConditionResult(instances=found * (rule.name == RULE))) for rule in all_rules()
     ]
     return lambda draft: rounds.run_round(draft, SCENE, judgements)
 

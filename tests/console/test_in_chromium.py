@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import Browser, expect
 
-from dwd.api.console.pages.table import PAGES
+from dwd.api.console.pages.table import all_pages
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY, stage
 from tests.console.visitor import Visitor, crawl, page_at
@@ -182,7 +182,7 @@ class TestWhileNodeIsDead:
         assert "One more node Cluster stops" in visitor.get("/ui/topology").text
         assert visitor.get("/ui/slos/reports/this?format=pdf").body.startswith(b"%PDF")
 
-    @pytest.mark.parametrize("path", [page.path for page in PAGES if page.path not in ELSEWHERE])
+    @pytest.mark.parametrize("path", [page.path for page in all_pages() if page.path not in ELSEWHERE])
     def test_page_is_sound(self, wounded, path: str) -> None:
         window, _, addresses = wounded
         assert path in addresses, "a link leads to every page"

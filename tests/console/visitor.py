@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 from dwd.api.console.page import Page
-from dwd.api.console.pages.table import PAGES
+from dwd.api.console.pages.table import all_pages
 from dwd.api.rest.core.routing import Template
 
 ANSWER_SECONDS = 60.0
@@ -108,10 +108,13 @@ def page_at(address: str) -> Page | None:
     """Returns the page that an address shows. The address of a download shows none."""
     path = address.partition("?")[0]
     if any(
-        Template(door.path).match(path) is not None for page in PAGES for door in page.doors if door.method == "GET"
+        Template(door.path).match(path) is not None
+        for page in all_pages()
+        for door in page.doors
+        if door.method == "GET"
     ):
         return None
-    return next((page for page in PAGES if Template(page.path).match(path) is not None), None)
+    return next((page for page in all_pages() if Template(page.path).match(path) is not None), None)
 
 
 def crawl(visitor: Visitor, *, each: int = 2) -> dict[str, Seen]:

@@ -16,7 +16,7 @@ from dwd.features.alerting.engine.core import states
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
 from dwd.features.alerting.engine.core.values import Alert, State
 from dwd.features.alerting.evaluator import SETTLE_SECONDS, Evaluator
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.features.alerting.signals.gauges import Values
 from dwd.features.metrics.api.cluster import ClusterHistory
 from dwd.features.metrics.archive import Archive
@@ -27,7 +27,7 @@ from tests.fakes.manual_clock import ManualClock
 from tools.metrics import declared
 
 T = TypeVar("T")
-RULE = {rule.name: rule for rule in RULES}
+RULE = {rule.name: rule for rule in all_rules()}
 STEP_SECONDS = 20
 _declared = cache(declared)
 
@@ -36,7 +36,7 @@ class Bench:
     """One node, `n1`. The metrics begin empty, whatever other tests of this process have left in them."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        read = {need.query.metric for rule in RULES for need in rule.condition.needs()}
+        read = {need.query.metric for rule in all_rules() for need in rule.condition.needs()}
         instruments = [one for one in _declared() if one.name in read]
         self._gauges = [one for one in instruments if isinstance(one, metrics.Gauge)]
         for gauge in self._gauges:

@@ -29,7 +29,7 @@ from dwd.features.alerting.engine.evaluation import OWN_RULES, Evaluation
 from dwd.features.alerting.engine.quorum_loss import QuorumLossNotifier
 from dwd.features.alerting.engine.service import AlertService
 from dwd.features.alerting.engine.store import EngineStore
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
@@ -47,7 +47,7 @@ from tests.fakes.virtual_time import LIFE, Life, SeededRng, VirtualClock, Virtua
 
 A = TypeVar("A")
 STEP_SECONDS = 0.01
-SHIPPED = {rule.name: rule for rule in RULES}
+SHIPPED = {rule.name: rule for rule in all_rules()}
 _BASE = replace(SHIPPED["NodeDown"], for_seconds=10, clear_seconds=10, inhibits=(), group_by=(), command="look {node}")
 DISK = replace(
     _BASE,

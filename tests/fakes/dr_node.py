@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dwd.api.admin.settings.catalogue import CATALOGUE, PORTABLE
+from dwd.api.admin.settings.catalogue import PORTABLE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import ClusterId, JobId, NodeId
 from dwd.features.backup.context import DrContext
 from dwd.meta.core.control.job_rows import JobRow

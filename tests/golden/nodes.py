@@ -14,9 +14,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from dwd.journal.segments import HEADER_BYTES
-
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.journal.segments import HEADER_BYTES
 from perf.upgrade.wheels import TAGGED, export_commit, tagged_commit
 from tests.integration.clients import client_at, content
 from tests.integration.harness import until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.api.console.pages.table import PAGES
+from dwd.api.console.pages.table import all_pages
 from tests.console.visitor import Visitor
 from tests.integration.harness import Cluster, until
 
@@ -14,7 +14,7 @@ def test_link_of_dwctl_opens_every_page_of_the_menu(cluster: Cluster) -> None:
     link = cluster.dwctl("console").good().json
     assert link["role"] == "admin"
     visitor = Visitor.by_link(link["url"])
-    for page in (one for one in PAGES if one.section is not None):
+    for page in (one for one in all_pages() if one.section is not None):
 
         def is_whole(address: str = page.path) -> bool:
             seen = visitor.get(address)

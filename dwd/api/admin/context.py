@@ -9,6 +9,7 @@ from typing import Protocol
 
 from dwd.api.admin.gateway_workers import GatewayWorker
 from dwd.base.clock import Clock
+from dwd.base.formats.audit.events import AuditEvent
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.healing.context import HealContext
@@ -20,18 +21,6 @@ from dwd.cluster.sharding.context import ShardContext
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.autopilot import Autopilot
 from dwd.cluster.survival.maintenance import Maintenance
-from dwd.features.alerting.engine.service import AlertService
-from dwd.features.audit.recording.core.status import RecorderStatus
-from dwd.features.audit.retention.context import RetentionContext
-from dwd.features.backup.context import DrContext
-from dwd.features.compliance.enforcement.context import ComplianceContext
-from dwd.features.compliance.reports.reviews import Reviews
-from dwd.features.diagnosis.installation import Installation
-from dwd.features.intrusion.worker import IntrusionWorker
-from dwd.features.metrics.api.cluster import ClusterHistory
-from dwd.features.upgrade.regions.context import RegionUpgrades
-from dwd.features.upgrade.service import UpgradeService
-from dwd.features.vulnerabilities.api.cluster import ClusterScans
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import Role
 from dwd.meta.jobs.store import JobStore
@@ -208,28 +197,16 @@ class AdminContext:
     latencies: Latencies
     """How devices have been answering this node."""
     depots: RemoteTiers
-    advisories: ClusterScans
     regions: RegionContext
-    dr: DrContext
-    custody: RetentionContext
-    reviews: Reviews
     shards: ShardContext
     survival: SurvivalContext
     jobs: JobStore
-    upgrades: UpgradeService
-    region_upgrades: RegionUpgrades
-    alerts: AlertService
-    history: ClusterHistory
-    """The metrics that all nodes have recorded."""
-    monitor: IntrusionWorker
-    compliance: ComplianceContext
     channels: Channels
     routes: Routes
     workers: WorkerRunner
     gateway_workers: Callable[[], Iterable[GatewayWorker]]
     keyring: Callable[[], Keyring]
     loop_lag: Callable[[], float]
-    installation: Installation
     s3: S3Listener
     settings: Callable[[], Iterable[Setting]]
     recovery: Execution
@@ -241,7 +218,8 @@ class AdminContext:
     finder: Finder
     known_nodes: Callable[[], Iterable[NodeId]]
     """Of the cluster, as far as this node knows, also without a copy of control."""
-    trail_standing: Callable[[], RecorderStatus] = RecorderStatus
+    note_event: Callable[[AuditEvent], None]
+    """Adds an event to the audit log without waiting."""
 
     def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
         """Absolute, on the clock's monotonic side. While a group here has no leader an operation gets

@@ -6,13 +6,12 @@ from collections import Counter
 from dataclasses import dataclass
 
 from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import first_few
 from dwd.base.work import collect
-from dwd.features.audit.retention.archive import is_audit_archive
-from dwd.features.backup.catalogue.entries import repos
 from dwd.meta import events
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
@@ -83,9 +82,12 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
     an exception, because only the cluster writes to it.
     """
-    view = context.meta.view
+    view, system = context.meta.view, await SYSTEM_BUCKETS.in_use(context)
     judged = (
-        (row.name, row.object_lock and (row.at_rest.named_key == name or not is_audit_archive(view, row.name)))
+        (
+            row.name,
+            row.object_lock and (row.at_rest.named_key == name or not any(own(view, row.name) for own in system)),
+        )
         for page in view.bucket_pages()
         for row in page
     )
@@ -104,15 +106,6 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     )
     await events.record(context.meta, event, deadline=context.deadline())
     return warning
-
-
-async def backup_warning(context: AdminContext) -> str:
-    """Says what disabling a key cannot do. Repositories that the cluster has forgotten may hold its objects too."""
-    names = ", ".join([kept.name async for kept in repos(context.dr).each()]) or "none"
-    return (
-        "backups never change: whoever has the identity of a repository can still read the objects under this key;"
-        f" repositories of this cluster: {names}"
-    )
 
 
 async def _named_key(context: AdminContext, name: str) -> NamedKeyRow:

@@ -10,9 +10,8 @@ import json
 from dataclasses import dataclass
 
 from dwd.base.errors import DwError
-from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id, parse_hex_id
-from dwd.features.audit.recording.core.backlog import CRASH_ACTION
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.raft.quorum_loss.plan import RecoveryOrder

@@ -9,10 +9,10 @@ from dataclasses import dataclass, field, replace
 import structlog
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import check_unused, forget_tiers
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.features.backup.maintenance.registry import check_remote_unused
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
@@ -67,7 +67,7 @@ async def set_remote(context: AdminContext, wish: RemoteSpec, *, by: str) -> Rem
     if known is not None and not wish.endpoint:
         wish = _stay(wish, known)
     elif known is not None and wish.endpoint != known.endpoint:
-        await check_remote_unused(context.dr, wish.name)
+        await _require_unused_by_features(context, wish.name)
         _ = await check_unused(context, wish.name)
     sealed = b""
     if wish.source is KeySource.STORED:
@@ -105,7 +105,7 @@ async def find_remote(context: AdminContext, name: str) -> RemoteRow:
 
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     """Raises NotFound, Conflict meta.remote_in_use, Busy."""
-    await check_remote_unused(context.dr, name)
+    await _require_unused_by_features(context, name)
     depots = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, depots)
@@ -147,3 +147,8 @@ def check_authority(authority: bytes) -> None:
             _ = client_context(authority)
         except (ssl.SSLError, ValueError) as error:
             raise InvalidArgument("remote.authority", "the authority's file has no PEM certificate") from error
+
+
+async def _require_unused_by_features(context: AdminContext, name: str) -> None:
+    for check in await REMOTE_CHECKS.in_use(context):
+        await check(context, name)

@@ -1,127 +1,340 @@
-"""The services of the admin API: gRPC serves them to dwctl and to other nodes, REST to whoever has a token."""
+"""The services of the storage system itself, and who may call each method. Features declare their own."""
 
 from __future__ import annotations
 
-from typing import Protocol
+from dwd.api.plugins.access import (
+    ADMIN,
+    CONTENTS,
+    EVERYBODY,
+    GET_OBJECT,
+    LIST_OBJECTS,
+    NODES_ONLY,
+    OPERATE,
+    OPERATE_OR_NODE,
+    PUT_OBJECT,
+    READ,
+    READ_OR_NODE,
+    RUNNING,
+    SET_POLICY,
+    STAT_OBJECT,
+    STATUS,
+    STATUS_OR_NODE,
+    Access,
+)
+from dwd.api.plugins.feature import Service
+from dwd.net.middleware.request import Effect
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
-from dwd.api.admin.rpc.browsing import BrowsingServicer
-from dwd.api.admin.rpc.bucket_access import BucketAccessServicer
-from dwd.api.admin.rpc.bucket_regions import BucketRegionsServicer
-from dwd.api.admin.rpc.bulk import BulkServicer
-from dwd.api.admin.rpc.cluster_settings.servicer import ClusterSettingsServicer
-from dwd.api.admin.rpc.conflicts import ConflictsServicer
-from dwd.api.admin.rpc.consensus import ConsensusServicer
-from dwd.api.admin.rpc.devices import DevicesServicer
-from dwd.api.admin.rpc.events import EventsServicer
-from dwd.api.admin.rpc.failover import FailoversServicer
-from dwd.api.admin.rpc.geo import GeoServicer
-from dwd.api.admin.rpc.healing import HealingServicer
-from dwd.api.admin.rpc.jobs import JobsServicer
-from dwd.api.admin.rpc.keys import KeysServicer
-from dwd.api.admin.rpc.layouts import LayoutsServicer
-from dwd.api.admin.rpc.lifecycle import LifecycleServicer
-from dwd.api.admin.rpc.operators import OperatorsServicer
-from dwd.api.admin.rpc.placement import PlacementServicer
-from dwd.api.admin.rpc.profiles import ProfilesServicer
-from dwd.api.admin.rpc.regions import RegionsServicer
-from dwd.api.admin.rpc.remotes import RemotesServicer
-from dwd.api.admin.rpc.servicer import AdminServicer
-from dwd.api.admin.rpc.shards import ShardsServicer
-from dwd.api.admin.rpc.tokens import TokensServicer
-from dwd.api.admin.rpc.topology import TopologyServicer
-from dwd.api.admin.rpc.validation import ValidationServicer
-from dwd.api.console.rpc.servicer import ConsoleServicer
-from dwd.api.rest.blobs.table import ENDPOINTS
-from dwd.api.s3.core.routing import Operation
-from dwd.features.alerting.api.channels import AlertChannelsServicer
-from dwd.features.alerting.api.servicer import AlertsServicer
-from dwd.features.audit.api.servicer import AuditServicer
-from dwd.features.audit.api.siem import SiemServicer
-from dwd.features.backup.api.backups import BackupsServicer
-from dwd.features.backup.api.repositories import RepositoriesServicer
-from dwd.features.backup.api.restores import RestoresServicer
-from dwd.features.compliance.classification.api.servicer import DataClassesServicer
-from dwd.features.compliance.enforcement.api.servicer import ComplianceServicer
-from dwd.features.compliance.reports.api.incidents import IncidentsServicer
-from dwd.features.compliance.reports.api.reviews import AccessReviewsServicer
-from dwd.features.compliance.reports.api.servicer import AttestationServicer
-from dwd.features.diagnosis.api.servicer import DiagnosisServicer
-from dwd.features.drills.api import DrillsServicer
-from dwd.features.intrusion.api import MonitorServicer
-from dwd.features.metrics.api.servicer import MetricsServicer
-from dwd.features.runbooks.api.servicer import RunbooksServicer
-from dwd.features.slo.api.servicer import SlosServicer
-from dwd.features.sql.api.servicer import SqlServicer
-from dwd.features.sql.api.views import SqlViewsServicer
-from dwd.features.sql.service.queries import QueryService
-from dwd.features.upgrade.api.regions import RegionUpgradesServicer
-from dwd.features.upgrade.api.servicer import UpgradesServicer
-from dwd.features.vulnerabilities.api.servicer import AdvisoriesServicer
-
-
-class Servicer(Protocol):
-    """One service."""
-
-    def register(self, server: grpc.aio.Server) -> None: ...
-
-
-def servicers(context: AdminContext, queries: QueryService) -> tuple[Servicer, ...]:
-    return (
-        AccessReviewsServicer(context),
-        AdminServicer(context),
-        AdvisoriesServicer(context.advisories),
-        AlertChannelsServicer(context),
-        AlertsServicer(context),
-        AuditServicer(context, _audited_operations()),
-        AttestationServicer(context),
-        BrowsingServicer(context),
-        BucketAccessServicer(context),
-        BulkServicer(context),
-        ClusterSettingsServicer(context),
-        ComplianceServicer(context),
-        ConflictsServicer(context),
-        ConsensusServicer(context),
-        ConsoleServicer(context),
-        DataClassesServicer(context),
-        DevicesServicer(context),
-        DiagnosisServicer(context),
-        DrillsServicer(context),
-        EventsServicer(context),
-        GeoServicer(context),
-        HealingServicer(context),
-        IncidentsServicer(context),
-        JobsServicer(context),
-        KeysServicer(context),
-        LayoutsServicer(context),
-        LifecycleServicer(context),
-        MetricsServicer(context.history, context.clock),
-        MonitorServicer(context),
-        OperatorsServicer(context),
-        PlacementServicer(context),
-        ProfilesServicer(context),
-        BucketRegionsServicer(context),
-        FailoversServicer(context),
-        RegionsServicer(context),
-        RegionUpgradesServicer(context),
-        BackupsServicer(context),
-        RemotesServicer(context),
-        RepositoriesServicer(context),
-        RestoresServicer(context),
-        RunbooksServicer(context),
-        ShardsServicer(context),
-        SiemServicer(context),
-        SlosServicer(context),
-        SqlServicer(context, queries),
-        SqlViewsServicer(context, queries),
-        TokensServicer(context),
-        TopologyServicer(context),
-        UpgradesServicer(context),
-        ValidationServicer(context),
-    )
-
-
-def _audited_operations() -> list[str]:
-    return [*(f"s3:{one.value}" for one in Operation), *(f"rest:{one.operation.name}" for one in ENDPOINTS)]
+BUILT_IN_SERVICES = (
+    Service(
+        name="Admin",
+        proto="admin",
+        build="dwd.api.admin.rpc.servicer:AdminServicer",
+        access={
+            "ClusterStatus": STATUS_OR_NODE,
+            "NodeStatus": STATUS_OR_NODE,
+            "CreateJoinToken": ADMIN,
+            "Join": Access(joiners=True, effect=Effect.ADMIN),
+            "ListWorkers": STATUS_OR_NODE,
+            "SetWorker": OPERATE_OR_NODE,
+            "ListSettings": READ_OR_NODE,
+            "CreateBucket": SET_POLICY,
+            "DeleteBucket": SET_POLICY,
+            "ListBuckets": STATUS,
+            "PutObject": PUT_OBJECT,
+            "GetObject": GET_OBJECT,
+            "StatObject": STAT_OBJECT,
+            "ListNeighbours": LIST_OBJECTS,
+            "DeleteObject": Access(roles=RUNNING, effect=Effect.DELETE),
+            "ListObjects": LIST_OBJECTS,
+            "CreateUser": ADMIN,
+            "SetUser": ADMIN,
+            "DeleteUser": ADMIN,
+            "ListUsers": STATUS,
+            "CreateAccessKey": ADMIN,
+            "SetAccessKey": ADMIN,
+            "DeleteAccessKey": ADMIN,
+        },
+    ),
+    Service(
+        name="Browsing",
+        proto="browsing",
+        build="dwd.api.admin.rpc.browsing:BrowsingServicer",
+        access={
+            "ListObjectVersions": LIST_OBJECTS,
+            "RestoreObjectVersion": PUT_OBJECT,
+            "ShareObject": Access(roles=RUNNING, effect=Effect.READ),
+            "UnshareObject": Access(roles=RUNNING, effect=Effect.ADMIN),
+        },
+    ),
+    Service(
+        name="BucketAccess",
+        proto="access",
+        build="dwd.api.admin.rpc.bucket_access:BucketAccessServicer",
+        access={"ExplainAccess": READ, "ShowAccess": READ, "GetNewBuckets": READ, "SetNewBuckets": OPERATE},
+    ),
+    Service(
+        name="BucketRegions",
+        proto="bucket_regions",
+        build="dwd.api.admin.rpc.bucket_regions:BucketRegionsServicer",
+        access={"GetBucketRegions": READ, "SetBucketRegions": SET_POLICY},
+    ),
+    Service(
+        name="Bulk",
+        proto="bulk",
+        build="dwd.api.admin.rpc.bulk:BulkServicer",
+        access={
+            "PutObjects": Access(roles=RUNNING, effect=Effect.LOOK),
+            "GetObjects": Access(roles=CONTENTS, effect=Effect.LOOK),
+            "ReadObject": GET_OBJECT,
+            "GetPartSizes": STAT_OBJECT,
+            "OpenUpload": PUT_OBJECT,
+            "PutPart": PUT_OBJECT,
+            "CompleteUpload": PUT_OBJECT,
+        },
+    ),
+    Service(
+        name="ClusterSettings",
+        proto="settings",
+        build="dwd.api.admin.rpc.cluster_settings.servicer:ClusterSettingsServicer",
+        access={
+            "ListClusterSettings": READ,
+            "ExplainSetting": READ,
+            "ListSettingVersions": READ,
+            "PlanSettings": READ,
+            "ChangeSettings": OPERATE,
+            "TellSettingsInUse": Access(nodes=True, without_control=True),
+        },
+    ),
+    Service(
+        name="Conflicts",
+        proto="conflicts",
+        build="dwd.api.admin.rpc.conflicts:ConflictsServicer",
+        access={
+            "CountConflicts": READ,
+            "ListConflicts": LIST_OBJECTS,
+            "ShowConflict": STAT_OBJECT,
+            "GetConflictSide": GET_OBJECT,
+            "ResolveConflict": PUT_OBJECT,
+            "ListConflictDecisions": LIST_OBJECTS,
+            "GetConflictStrategy": READ,
+            "SetConflictStrategy": SET_POLICY,
+        },
+    ),
+    Service(
+        name="Consensus",
+        proto="consensus",
+        build="dwd.api.admin.rpc.consensus:ConsensusServicer",
+        access={
+            "RaftStatus": STATUS_OR_NODE,
+            "ChangeMembers": OPERATE_OR_NODE,
+            "TransferLeadership": OPERATE_OR_NODE,
+            "CompactGroup": OPERATE_OR_NODE,
+            "PlanRecovery": STATUS,
+            "ApplyRecovery": Access(roles=RUNNING, without_control=True),
+            "TellEpoch": STATUS,
+            "ListRecoveries": STATUS,
+            "Inspect": STATUS_OR_NODE,
+            "PrepareRecovery": NODES_ONLY,
+            "CommitRecovery": NODES_ONLY,
+        },
+    ),
+    Service(
+        name="Console",
+        proto="console",
+        build="dwd.node.console:console_servicer",
+        access={"CreateLink": Access(roles=EVERYBODY, without_control=True, effect=Effect.ADMIN)},
+    ),
+    Service(
+        name="Devices",
+        proto="devices",
+        build="dwd.api.admin.rpc.devices:DevicesServicer",
+        access={"ListDevices": STATUS_OR_NODE, "SetScrubPeriod": OPERATE, "OrderScrub": NODES_ONLY},
+    ),
+    Service(
+        name="Events",
+        proto="events",
+        build="dwd.api.admin.rpc.events:EventsServicer",
+        access={"ListEvents": STATUS, "GetEvent": STATUS},
+    ),
+    Service(
+        name="Failovers",
+        proto="failover",
+        build="dwd.api.admin.rpc.failover:FailoversServicer",
+        access={
+            "ListFailovers": READ,
+            "SetAutoFailover": OPERATE,
+            "ShowRegionHealth": STATUS,
+            "UndrainRegion": OPERATE,
+        },
+    ),
+    Service(
+        name="Geo",
+        proto="geo",
+        build="dwd.api.admin.rpc.geo:GeoServicer",
+        access={
+            "GeoStatus": READ,
+            "GeoLag": READ,
+            "KeyLag": Access(roles=CONTENTS, effect=Effect.LIST),
+            "ListDeadLetters": Access(roles=CONTENTS, effect=Effect.LIST),
+            "RetryDeadLetters": OPERATE,
+            "VerifyRegions": Access(roles=CONTENTS, effect=Effect.LIST),
+            "SyncRegions": OPERATE,
+            "GetBandwidth": READ,
+            "SetBandwidth": OPERATE,
+        },
+    ),
+    Service(
+        name="Healing",
+        proto="heal",
+        build="dwd.api.admin.rpc.healing:HealingServicer",
+        access={
+            "HealStatus": STATUS_OR_NODE,
+            "BucketHolding": STATUS_OR_NODE,
+            "ListRepairs": STATUS_OR_NODE,
+            "RetryRepairs": OPERATE_OR_NODE,
+            "SetHealing": OPERATE,
+        },
+    ),
+    Service(
+        name="Jobs",
+        proto="jobs",
+        build="dwd.api.admin.rpc.jobs:JobsServicer",
+        access={
+            "PlanJob": READ,
+            "StartJob": Access(roles=CONTENTS),
+            "ListJobs": STATUS,
+            "GetJob": STATUS,
+            "WatchJob": STATUS,
+            "SetJob": Access(roles=CONTENTS),
+            "Explain": STATUS,
+        },
+    ),
+    Service(
+        name="Keys",
+        proto="keys",
+        build="dwd.api.admin.rpc.keys:KeysServicer",
+        access={
+            "KeyringStatus": STATUS,
+            "CreateNamedKey": ADMIN,
+            "SetNamedKey": ADMIN,
+            "SetBucketAtRest": SET_POLICY,
+            "SetDefaults": OPERATE,
+        },
+    ),
+    Service(
+        name="Layouts",
+        proto="layout",
+        build="dwd.api.admin.rpc.layouts:LayoutsServicer",
+        access={
+            "ShowLayout": STATUS,
+            "PlanLayout": OPERATE,
+            "ApplyLayout": OPERATE,
+            "DropStagedLayout": OPERATE,
+            "SetLayoutAutomatic": OPERATE,
+        },
+    ),
+    Service(
+        name="Lifecycle",
+        proto="lifecycle",
+        build="dwd.api.admin.rpc.lifecycle:LifecycleServicer",
+        access={
+            "ListStorageClasses": READ,
+            "SetLifecycleDay": OPERATE,
+            "SetQuota": OPERATE,
+            "SetStorageClass": OPERATE,
+            "ShowLifecycle": READ,
+            "ShowQuota": READ,
+        },
+    ),
+    Service(
+        name="Operators",
+        proto="operators",
+        build="dwd.api.admin.rpc.operators:OperatorsServicer",
+        access={
+            "AddOperator": ADMIN,
+            "ListOperators": STATUS,
+            "RenewOperator": Access(roles=EVERYBODY, effect=Effect.ADMIN),
+            "RevokeOperator": ADMIN,
+            "WhoAmI": STATUS,
+            "IssueOperator": Access(nodes=True, effect=Effect.ADMIN),
+        },
+    ),
+    Service(
+        name="Placement",
+        proto="placement",
+        build="dwd.api.admin.rpc.placement:PlacementServicer",
+        access={"LocateObject": STAT_OBJECT},
+    ),
+    Service(
+        name="Profiles",
+        proto="profiles",
+        build="dwd.api.admin.rpc.profiles:ProfilesServicer",
+        access={"ListProfiles": STATUS, "ExplainProfile": STATUS, "SetTier": OPERATE},
+    ),
+    Service(
+        name="Regions",
+        proto="regions",
+        build="dwd.api.admin.rpc.regions:RegionsServicer",
+        access={
+            "BelieveRoster": ADMIN,
+            "InitRegion": ADMIN,
+            "InviteRegion": ADMIN,
+            "JoinRegion": ADMIN,
+            "ListRegions": STATUS,
+            "MergeBucket": ADMIN,
+            "SecedeRegion": ADMIN,
+            "SetRegion": OPERATE,
+            "ShowAccounts": READ,
+        },
+    ),
+    Service(
+        name="Remotes",
+        proto="remotes",
+        build="dwd.api.admin.rpc.remotes:RemotesServicer",
+        access={"ListMirrors": READ, "ListRemotes": READ, "RemoveRemote": OPERATE, "SetRemote": OPERATE},
+    ),
+    Service(
+        name="Shards",
+        proto="shards",
+        build="dwd.api.admin.rpc.shards:ShardsServicer",
+        access={
+            "ListShards": STATUS,
+            "ShowShard": READ,
+            "ListHotKeys": READ,
+            "ForecastShards": READ_OR_NODE,
+            "ExplainShardMode": READ,
+            "ListShardDecisions": READ,
+            "TellShards": NODES_ONLY,
+        },
+    ),
+    Service(
+        name="Tokens",
+        proto="tokens",
+        build="dwd.api.admin.rpc.tokens:TokensServicer",
+        access={"CreateToken": ADMIN, "ListTokens": READ, "GetToken": READ, "RevokeToken": ADMIN},
+    ),
+    Service(
+        name="Topology",
+        proto="topology",
+        build="dwd.api.admin.rpc.topology:TopologyServicer",
+        access={
+            "ListGoals": READ,
+            "SetMaintenance": OPERATE,
+            "ShowAutopilot": READ,
+            "ShowTree": STATUS,
+            "TellTraffic": NODES_ONLY,
+        },
+    ),
+    Service(
+        name="Validation",
+        proto="validation",
+        build="dwd.api.admin.rpc.validation:ValidationServicer",
+        access={
+            "ListFields": STATUS,
+            "TestField": STATUS,
+            "GetBucketRules": READ,
+            "SetBucketRules": SET_POLICY,
+            "TestBucketRules": READ,
+        },
+    ),
+)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
+from dwd.api.admin.rpc.handlers import Servicers
 from dwd.api.console.options import ConsoleOptions
 from dwd.api.console.sessions import Links, RoleOf
 from dwd.api.rest.authentication import Tokens
@@ -19,7 +20,7 @@ class ConsoleContext:
 
     options: ConsoleOptions
     clock: Clock
-    servicers: Sequence[object]
+    servicers: Servicers
     links: Links
     tokens: Tokens
     role_of: RoleOf

@@ -5,12 +5,12 @@ neither time at its start nor memory while nobody looks.
 from __future__ import annotations
 
 import asyncio
-from importlib import import_module
 from typing import Protocol
 
 from dwd.api.console.context import ConsoleContext
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.exchange import Reply
+from dwd.runtime import lazy
 
 
 class _Site(Protocol):
@@ -39,7 +39,7 @@ class Console:
             await self._site.close()
 
     def _load(self) -> _Site:
-        site: _Site = import_module("dwd.api.console.site").Site(
-            self._context, import_module("dwd.api.console.pages.table").PAGES
+        site: _Site = lazy.load_now("dwd.api.console.site:Site")(
+            self._context, lazy.load_now("dwd.api.console.pages.table:all_pages")()
         )
         return site

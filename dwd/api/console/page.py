@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from dwd.api.admin.job_access import JOBS
 from dwd.api.console.rpc.api import Api, Fields
-from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, job_roles
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.exchange import Reply
 from dwd.base.clock import Clock
@@ -67,7 +67,7 @@ class View:
 
     def may(self, what: str) -> bool:
         """Tells whether the role may call a method, or steer a kind of job. Templates hide buttons by it."""
-        return self.role in (METHODS[PREFIX + what].roles if "/" in what else JOBS.get(what, {Role.ADMIN}))
+        return self.role in (METHODS[PREFIX + what].roles if "/" in what else job_roles(what))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -75,6 +75,7 @@ class RestServer:
         clock: Clock,
         options: RestOptions | None = None,
         middleware: Middleware | None = None,
+        meter: SloMeter | None = None,
     ) -> None:
         self._options = options or RestOptions()
         self._clock = clock
@@ -95,7 +96,7 @@ class RestServer:
         self._served = 0
         self._active = 0
         self._stopping = False
-        self.meter = SloMeter()
+        self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
         self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN

@@ -1,0 +1,1 @@
+"""Service level objectives, and the meter with which the listeners count requests against them."""

@@ -6,7 +6,7 @@ in between only wastes a little of the budget.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 
 from dwd.base import subjects
@@ -41,9 +41,8 @@ class BalancerWorker:
     name = "shards.steering"
 
     def __init__(
-        self, *, meta: MetaClient, survey: ShardSurvey, store: BalancerStore, jobs: Callable[[], JobStore], clock: Clock
+        self, *, meta: MetaClient, survey: ShardSurvey, store: BalancerStore, jobs: JobStore, clock: Clock
     ) -> None:
-        """`jobs` returns the job store, which is built only after all job kinds."""
         self._meta, self._survey, self._store, self._jobs, self._clock = meta, survey, store, jobs, clock
         self._looked = clock.monotonic()
         self._balancer: ShardBalancer | None = None
@@ -111,7 +110,7 @@ class BalancerWorker:
             about=(subjects.group(decision.shard),),
         )
         try:
-            plan, _ = await self._jobs().plan(kind, arguments, force=False)  # what is refused costs no budget
+            plan, _ = await self._jobs.plan(kind, arguments, force=False)  # what is refused costs no budget
             decision = decision.warned(plan.warnings)
             if decision.held:
                 return _row(decision, seen)
@@ -120,7 +119,7 @@ class BalancerWorker:
             await self._store.charge(charged, revision)
             deadline = self._clock.monotonic() + CALL_SECONDS
             await record(self._meta, event, deadline=deadline)
-            job, _ = await self._jobs().start(
+            job, _ = await self._jobs.start(
                 kind, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline
             )
         except DwError as error:

@@ -6,6 +6,7 @@ import shlex
 
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
+from dwd.api.console.pages.overview import acknowledge
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_MS, format_duration
@@ -51,11 +52,6 @@ async def _alert_page(view: View) -> Values:
     alert = (await view.look("Alerts/GetAlert", id=view.arguments["alert"])).alert
     labels = {"rule": alert.rule, **dict(sorted(alert.labels.items()))}
     return {"matchers": shlex.join(f"{name}={value}" for name, value in labels.items() if name != "severity")}
-
-
-async def acknowledge(view: View, form: Arguments) -> Done:
-    await view.call("Alerts/AcknowledgeAlerts", ids=[form["id"]], comment=form["comment"])
-    return Done(message=f"Alert {form['id']} is acknowledged. It escalates no further.")
 
 
 async def _resolve(view: View, form: Arguments) -> Done:

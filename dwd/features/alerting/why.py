@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
@@ -14,13 +13,15 @@ from dwd.features.alerting.engine.core import events
 from dwd.features.alerting.engine.core.overrides import in_force
 from dwd.features.alerting.engine.core.values import Alert, State
 from dwd.features.alerting.engine.service import AlertSnapshot
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 
 
-async def explain(context: AdminContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
     """`name` is an id like a17, or a rule that has an open alert."""
-    look = await context.alerts.look()
+    look = await alert_service(context).look()
     try:
-        return explained(look, await context.alerts.find(look, name))
+        return explained(look, await alert_service(context).find(look, name))
     except (InvalidArgument, NotFound):
         return None
 
@@ -70,3 +71,6 @@ def _of_people(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     else:
         told = f"; sent to {', '.join(incident.told)}" if incident.told else ""
         yield Reason(about="it", waits_for=f"somebody to acknowledge it{told}", next=f"dwctl alert ack {alert.name}")
+
+
+FINDERS = {"alert": explain}

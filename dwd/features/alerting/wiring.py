@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP
@@ -20,24 +18,27 @@ from dwd.features.alerting.engine.quorum_loss import QuorumLossNotifier
 from dwd.features.alerting.engine.service import AlertService
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.alerting.evaluator import Evaluator
+from dwd.features.alerting.rules.table import RuleSource
+from dwd.features.alerting.signals.wiring import watching_state
+from dwd.features.context import FeatureContext, per_node
+from dwd.features.metrics.wiring import cluster_history
 from dwd.meta.core.control.records.table import TOGETHER_VERSION
 from dwd.meta.core.control.state import Part
-from dwd.node.background import Background
-from dwd.node.context import NodeContext
-from dwd.node.metadata import Metadata
-from dwd.node.network import Network
 from dwd.raft.rpc.clocks import GrpcClocks
-from dwd.runtime.observability.query import MetricHistory
+from dwd.runtime.config.sections import Raft
 from dwd.runtime.pacing import PACE_FULL
 
 
-@contextmanager
-def alert_service(
-    node_context: NodeContext, network: Network, metadata: Metadata, background: Background, history: MetricHistory
-) -> Iterator[AlertService]:
-    meta, host, clock, rng = metadata.client, metadata.host, node_context.clock, node_context.rng
-    cluster_id, rules = node_context.identity.cluster_id, {rule.name: rule for rule in node_context.ports.alert_rules}
-    kept = ChannelStore(meta=meta, clock=clock, ring=node_context.keyring)
+def start(context: FeatureContext) -> None:
+    alert_service(context)
+    context.stack.enter_context(watching_state(context))
+
+
+@per_node
+def alert_service(context: FeatureContext) -> AlertService:
+    meta, host, clock, rng = context.meta, context.host, context.clock, context.rng
+    cluster_id, rules = context.cluster, {rule.name: rule for rule in context.get(RuleSource).rules()}
+    kept = ChannelStore(meta=meta, clock=clock, ring=context.keyring())
     channels, store = ChannelSender(kept, clock), EngineStore(meta, clock, host.unix_ms)
 
     def scene() -> AlertContext:
@@ -53,16 +54,18 @@ def alert_service(
     def leads() -> bool:
         return meta.leads(CONTROL_GROUP) and meta.version(CONTROL_GROUP) >= TOGETHER_VERSION
 
-    raft, clocks = node_context.settings.raft, GrpcClocks(network.channels, clock)
+    raft, clocks = context.get(Raft), GrpcClocks(context.channels, clock)
     election_seconds = raft.election_ticks * raft.tick_ms / 1000
-    quorum = ControlQuorum(node_context.identity.node_id, host, meta, clocks, clock, election_seconds=election_seconds)
-    memo = OutageFile(node_context.files, node_context.paths.outage)
-    evaluation = Evaluation(store, Evaluator(history, clock), scene=scene, leads=leads, clock=clock, rng=rng)
-    courier = NotificationDispatcher(store, channels, background.tasks, tenure=evaluation.tenure, rng=rng)
+    quorum = ControlQuorum(context.node, host, meta, clocks, clock, election_seconds=election_seconds)
+    memo = OutageFile(context.files, context.paths.outage)
+    evaluation = Evaluation(
+        store, Evaluator(cluster_history(context), clock), scene=scene, leads=leads, clock=clock, rng=rng
+    )
+    courier = NotificationDispatcher(store, channels, context.tasks, tenure=evaluation.tenure, rng=rng)
     lookout = QuorumLossNotifier(
         store,
         channels,
-        background.tasks,
+        context.tasks,
         quorum=quorum,
         why_unwritable=evaluation.why_unwritable,
         memo=memo,
@@ -70,7 +73,7 @@ def alert_service(
         clock=clock,
         rng=rng,
     )
-    workers = background.workers
+    workers = context.workers
     for worker in (evaluation, courier, lookout, HeartbeatWorker(kept, clock, evaluation.is_watching)):
         workers.add(worker, pace=PACE_FULL)
     courier.on_done = evaluation.on_round = partial(workers.wake, courier.name)
@@ -79,10 +82,9 @@ def alert_service(
         if leads() and evaluation.tenure() is None:
             workers.wake(evaluation.name)
 
-    with ExitStack() as stack:
-        stack.callback(host.watch(CONTROL_GROUP, lambda *_: workers.wake(evaluation.name)))
-        stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
-        stack.enter_context(gauges.exported(lambda: store.last if evaluation.tenure() else None, channels))
-        yield AlertService(
-            store=store, scene=scene, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, lookout=lookout
-        )
+    context.stack.callback(host.watch(CONTROL_GROUP, lambda *_: workers.wake(evaluation.name)))
+    context.stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
+    context.stack.enter_context(gauges.exported(lambda: store.last if evaluation.tenure() else None, channels))
+    return AlertService(
+        store=store, scene=scene, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, lookout=lookout
+    )

@@ -92,3 +92,4 @@ RULES = (
         runbook="docs/how-to/keep-the-audit-trail.md",
     ),
 )
+SECTIONS = {"Audit trail": RULES}

@@ -1,28 +1,45 @@
-"""Installs the audit hook in a node's middleware, and identifies the buckets that need extra checks."""
+"""Installs the audit hook in a node's middleware, and starts the workers of the audit log."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from typing import Any
 
 from dwd.base.clock import Clock
+from dwd.features.audit.recording import metrics
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.core.space import Limit
 from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog
-from dwd.features.audit.retention.archive import is_audit_archive
-from dwd.features.compliance.classification.audit_levels import is_regulated, required_level
-from dwd.features.compliance.enforcement.guards import is_under_a_framework
+from dwd.features.audit.recording.quota import Quota
+from dwd.features.audit.retention.guard import guard_audit_archive
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext
+from dwd.meta.store.databases import Databases
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
 
-GUARDED: tuple[Callable[[ControlView, str], bool], ...] = (is_regulated, is_under_a_framework, is_audit_archive)
-"""Each returns whether a bucket needs checks or auditing. Gateway workers forward the requests for such a bucket."""
+
+def start(context: FeatureContext) -> None:
+    meta, clock, middleware = context.meta, context.clock, context.middleware
+    disk = partial(context.files.free_bytes, context.paths.data)
+    quota = Quota(node=context.node, meta=meta, databases=context.get(Databases), disk=disk, clock=clock)
+    context.stack.callback(metrics.FULL.watch(lambda: [(int(quota.limit()), {})]))
+    context.workers.add(quota)
+    hook = install_audit_hook(middleware, context.get(AuditContext).recorder, meta.view, clock, quota.limit)
+    context.workers.add(context.stack.enter_context(hook))
+    middleware.checks.append(partial(guard_audit_archive, meta.view))
+    retention_context(context)
 
 
-def is_guarded(view: ControlView, bucket: str) -> bool:
-    return any(applies(view, bucket) for applies in GUARDED)
+def add_status(context: FeatureContext, reply: Any) -> None:
+    status = context.get(AuditContext).recorder.standing()
+    reply.node.audit_lost = status.lost
+    if status.stalled:
+        reply.node.audit_waiting = status.waiting
 
 
 @contextmanager
@@ -35,7 +52,6 @@ def install_audit_hook(
     middleware.quotas.append(witness.limit)
     middleware.observers.append(witness.observe)
     middleware.demands.append(lambda request: levels.of(view.topology(), request.bucket))
-    middleware.demands.append(partial(required_level, view))
     try:
         yield witness
     finally:

@@ -146,3 +146,4 @@ RULES = (
         runbook="docs/how-to/drills.md",
     ),
 )
+SECTIONS = {"Jobs, backups and drills": RULES}

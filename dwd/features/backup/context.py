@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, NodeId
-from dwd.features.runbooks.core.admin_port import AdminSocket
 from dwd.meta.client import MetaClient
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import CALL_SECONDS, Records
@@ -37,9 +35,7 @@ class DrContext:
     """The names of the settings that mean the same in another cluster."""
     local: frozenset[str] = frozenset()
     """The names of the other settings."""
-    jobs: Callable[[], JobStore]
-    """Returns the job store, which is built only after all job kinds are."""
-    admin: AdminSocket = field(default_factory=AdminSocket)
+    jobs: JobStore
 
     @property
     def meta(self) -> MetaClient:

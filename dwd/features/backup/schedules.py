@@ -97,7 +97,7 @@ class Scheduler:
         if schedule.timetable.is_open(now):
             try:
                 async with asyncio.timeout(START_SECONDS):
-                    job, _ = await parts.jobs().start(
+                    job, _ = await parts.jobs.start(
                         schedule.kind,
                         schedule.arguments,
                         agreed="",

@@ -211,7 +211,7 @@ class TakeOverKind:
 
     async def _first_run(self, job: RunningJob, policy: str) -> Sequence[str]:
         """A continuous policy archives nothing before it has run once."""
-        jobs, deadline = self._parts.jobs(), self._parts.deadline()
+        jobs, deadline = self._parts.jobs, self._parts.deadline()
         try:
             await jobs.start(
                 RUN_KIND, {"policy": policy}, agreed="", force=False, asked_by=KIND, deadline=deadline, fence=job.fence

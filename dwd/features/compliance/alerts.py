@@ -40,3 +40,4 @@ RULES = (
         runbook="docs/how-to/break-the-glass.md",
     ),
 )
+SECTIONS = {"Compliance": RULES}

@@ -4,16 +4,25 @@ from __future__ import annotations
 
 import hashlib
 import ssl
-from collections.abc import AsyncIterator, Iterable
-from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
 
-from dwd.api.admin.settings.catalogue import CATALOGUE
-from dwd.api.config import SignatureV2
+from dwd.api.config import S3, SignatureV2
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.formats.compliance import Check, CheckId
+from dwd.base.settings.proposal import Proposal
 from dwd.base.user_files import read_keys
+from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.blocks.devices.purges import PurgeRouter
+from dwd.blocks.healing.bundle_worker import BundleRewriter
+from dwd.blocks.healing.recount import Recount
+from dwd.blocks.store import ErasureBlockStore
+from dwd.features.audit.recording.context import AuditContext
+from dwd.features.backup.wiring import dr_context
+from dwd.features.compliance.classification.audit_levels import required_level
 from dwd.features.compliance.classification.crypto import KeyAges
+from dwd.features.compliance.classification.disposal.backups import backups_holding
+from dwd.features.compliance.classification.disposal.job import DisposalKind
 from dwd.features.compliance.enforcement.api.self_test import SelfTestInvoker
 from dwd.features.compliance.enforcement.assessor import Assessor
 from dwd.features.compliance.enforcement.checks.access import AccessChecks
@@ -26,98 +35,130 @@ from dwd.features.compliance.enforcement.checks.table import Sampled, class_chec
 from dwd.features.compliance.enforcement.context import ComplianceContext
 from dwd.features.compliance.enforcement.ended_protections import EndedProtections
 from dwd.features.compliance.enforcement.enforcer import Enforcer
-from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.floors import require_compliant
 from dwd.features.compliance.enforcement.guards import refuse_signature_v2, switches_of
 from dwd.features.compliance.enforcement.safeguards import Safeguards, record_job_first
 from dwd.features.compliance.enforcement.self_test_client import S3Endpoint, SelfTestClient
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
 from dwd.features.compliance.enforcement.worker import ComplianceWorker
-from dwd.features.compliance.reports.reviews import Reviews
-from dwd.features.compliance.reports.wiring import reviewing, reviews_of
-from dwd.features.intrusion.worker import IntrusionWorker
-from dwd.node.background import Background
+from dwd.features.compliance.reports.wiring import grant_store, reviewing, reviews_of
+from dwd.features.context import FeatureContext, per_node
+from dwd.features.intrusion.wiring import intrusion_worker
+from dwd.meta.core.control.rows import NodeAddresses
+from dwd.meta.jobs.kinds import JobKind
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.state_check import StateChecker
+from dwd.objects.credentials import ControlCredentials
+from dwd.runtime.config.sections import Listen, Tls
 from dwd.runtime.config.values import Address
+from dwd.runtime.worker import Worker
 
 
-def compliance_context(background: Background, monitor: IntrusionWorker) -> tuple[ComplianceContext, Reviews]:
-    """Plugs the enforcer in. Call it before the listeners start."""
-    node_context, metadata = background.node_context, background.metadata
-    meta, clock, ring, middleware = metadata.client, node_context.clock, node_context.keyring, node_context.middleware
-    register, sessions = GrantStore(meta=meta, clock=clock, ring=ring), Sessions(meta=meta, clock=clock)
-    safeguards = Safeguards(background.dr, register)
-    background.jobs.runner.missing_right = safeguards.missing_grant
-    watch = SettingsWatch(node=node_context.identity.node_id, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
-    metadata.audit.on_wrong.append(watch.found_wrong)
-    canary = SelfTestClient(middleware=middleware, register=register, sessions=sessions, clock=clock)
-    if node_context.settings.s3.signature_v2 is SignatureV2.AUTO:
+@per_node
+def compliance_context(context: FeatureContext) -> ComplianceContext:
+    meta, clock, ring, middleware = context.meta, context.clock, context.keyring(), context.middleware
+    register, sessions = grant_store(context), Sessions(meta=meta, clock=clock)
+    safeguards = Safeguards(dr_context(context), register)
+    context.get(JobRunner).missing_right = safeguards.missing_grant
+    watch = SettingsWatch(node=context.node, meta=meta, clock=clock, ring=ring, names=CATALOGUE)
+    context.get(StateChecker).on_wrong.append(watch.found_wrong)
+    canary = SelfTestClient(
+        middleware=middleware,
+        register=register,
+        sessions=sessions,
+        clock=clock,
+        keys=context.get(ControlCredentials).guests,
+    )
+    middleware.demands.append(partial(required_level, meta.view))
+    if context.get(S3).signature_v2 is SignatureV2.AUTO:
         middleware.checks.append(partial(refuse_signature_v2, meta.view))
     middleware.checks.append(
         Enforcer(meta=meta, clock=clock, register=register, sessions=sessions, safeguards=safeguards).check
     )
     middleware.admin_checks.append(partial(record_job_first, middleware))
-    view, trail, reader = meta.view, metadata.trail, metadata.trail_reader
+    view, trail, reader = meta.view, context.get(AuditContext).recorder, context.get(AuditContext).reader
     checks: dict[CheckId, Check] = own_checks(
         AccessChecks(
-            view=view, clock=clock, canary=canary, register=register, sessions=sessions, rehearsal=monitor.rehearsal
+            view=view,
+            clock=clock,
+            canary=canary,
+            register=register,
+            sessions=sessions,
+            rehearsal=intrusion_worker(context).rehearsal,
         ),
-        DataChecks(view=view, objects=background.dr.objects, canary=canary),
+        DataChecks(view=view, objects=context.regions.objects, canary=canary),
         AuditChecks(
             view=view, clock=clock, canary=canary, middleware=middleware, trail=trail, reader=reader, watch=watch
         ),
-        ContinuityChecks(dr=background.dr, clock=clock, canary=canary, safeguards=safeguards),
+        ContinuityChecks(dr=dr_context(context), clock=clock, canary=canary, safeguards=safeguards),
     )
-    checks |= class_checks(ClassChecks(view=view, objects=background.dr.objects), _crypto(background, watch))
-    reviews = reviews_of(background, register)
-    checks |= reviewing(background, reviews)
-    checks = {name: Sampled(check, node_context.settings.node.name) for name, check in checks.items()}
+    checks |= class_checks(ClassChecks(view=view, objects=context.regions.objects), _crypto(context, watch))
+    reviews = reviews_of(context)
+    checks |= reviewing(context, reviews)
+    checks = {name: Sampled(check, context.node_name) for name, check in checks.items()}
     assessor = Assessor(checks, meta=meta, clock=clock, trail=trail)
-    parts = ComplianceContext(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
-    return parts, reviews
+    return ComplianceContext(assessor=assessor, canary=canary, register=register, sessions=sessions, watch=watch)
 
 
-def _crypto(background: Background, watch: SettingsWatch) -> CryptoChecks:
+def _crypto(context: FeatureContext, watch: SettingsWatch) -> CryptoChecks:
     """Plugs in the refusal of old access keys, and returns the checks."""
-    node_context, meta = background.node_context, background.metadata.client
-    ages = KeyAges(meta, node_context.clock, lambda: background.network.certificate.standing().life)
-    node_context.middleware.checks.append(
+    meta = context.meta
+    ages = KeyAges(meta, context.clock, lambda: context.certificate().life)
+    context.middleware.checks.append(
         lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(meta.view).guard(request.bucket) else None
     )
     checks = CryptoChecks(
         ages=ages,
-        cluster=node_context.identity.cluster_id,
-        clock=node_context.clock,
-        signature_v2=node_context.settings.s3.signature_v2 is SignatureV2.ALWAYS,
+        cluster=context.cluster,
+        clock=context.clock,
+        signature_v2=context.get(S3).signature_v2 is SignatureV2.ALWAYS,
         elsewhere=watch.violation_elsewhere,
     )
     watch.own_violations = checks.own_violations
     return checks
 
 
-@asynccontextmanager
-async def assessing(
-    parts: ComplianceContext, background: Background, servicers: Iterable[object], s3_port: int
-) -> AsyncIterator[None]:
-    """Runs the workers. Self-tests need the doors, so this is entered after those open, and left before they close."""
-    node_context, workers = background.node_context, background.workers
-    settings, certificate = node_context.settings, node_context.settings.tls.s3_certificate
-    host = settings.listen.s3.host
-    if settings.listen.s3.is_wildcard:
+def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    s3_port = int(context.get(NodeAddresses).s3.rpartition(":")[2])
+    parts, certificate = compliance_context(context), context.get(Tls).s3_certificate
+    host = context.get(Listen).s3.host
+    if context.get(Listen).s3.is_wildcard:
         host = "::1" if ":" in host else "127.0.0.1"
-    parts.canary.admin_door = SelfTestInvoker(node_context.middleware, servicers)
+    parts.canary.admin_door = SelfTestInvoker(context.middleware, context.servicer)
     parts.canary.s3_door = S3Endpoint(
         address=str(Address(host=host, port=s3_port)),
-        region=settings.s3.region,
+        region=context.get(S3).region,
         pin=partial(_fingerprint, certificate) if certificate else None,
     )
-    rounds = ComplianceWorker(parts, meta=background.metadata.client, clock=node_context.clock)
-    ends = EndedProtections(meta=background.metadata.client, clock=node_context.clock, trail=background.metadata.trail)
-    async with AsyncExitStack() as stack:
-        stack.enter_context(rounds.exported())
-        for worker in (parts.sessions, parts.watch, rounds, ends):
-            workers.add(worker)
-            stack.push_async_callback(workers.remove, worker.name)
-        yield
+    rounds = ComplianceWorker(parts, meta=context.meta, clock=context.clock)
+    ends = EndedProtections(meta=context.meta, clock=context.clock, trail=context.get(AuditContext).recorder)
+    context.stack.enter_context(rounds.exported())
+    return parts.sessions, parts.watch, rounds, ends
+
+
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    audit = context.get(AuditContext)
+    disposal = DisposalKind(
+        cluster=context.cluster,
+        objects=context.regions.objects,
+        rewriter=BundleRewriter(meta=context.meta, store=context.get(ErasureBlockStore), clock=context.clock),
+        recount=Recount(topology=context.topology, fragments=context.get(FragmentRouter), clock=context.clock),
+        purging=context.get(PurgeRouter),
+        topology=context.topology,
+        signer=audit.reader,
+        trail=audit.recorder,
+        backups=partial(backups_holding, dr_context(context)),
+    )
+    return (disposal,)
+
+
+def check_settings(_context: FeatureContext, proposal: Proposal) -> None:
+    require_compliant(proposal)
+
+
+def logoff_seconds(context: FeatureContext) -> float:
+    return compliance_context(context).sessions.logoff_seconds()
 
 
 def _fingerprint(chain: Path) -> bytes:

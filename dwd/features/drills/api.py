@@ -7,13 +7,14 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.users import first_admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, parse_job_name
 from dwd.base.job_arguments import with_plain_values
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules, set_schedule
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries, Notes
 from dwd.features.drills.cleanup import live_drills, stop
@@ -33,16 +34,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class DrillsServicer(drills_pb2_grpc.DrillsServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._rendering = asyncio.Lock()
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        drills_pb2_grpc.add_DrillsServicer_to_server(self, server)
-
     async def ListDrills(self, request: pb.ListDrillsRequest, context: Context) -> pb.ListDrillsReply:
-        parts, one = self._context.dr, request.scenario
+        parts, one = dr_context(self._context), request.scenario
         return pb.ListDrillsReply(
             scenarios=[await self._scenario(name, whole=bool(one)) for name in ([one] if one else SCENARIO_INFO)],
             canaries=self._canaries(await Canaries(parts).notes()),
@@ -52,14 +49,14 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         )
 
     async def GetDrillReport(self, request: pb.GetDrillReportRequest, context: Context) -> pb.DrillReportFile:
-        archive = Archive(self._context.dr)
+        archive = Archive(dr_context(self._context))
         report, key = await archive.named(request.drill), await archive.signer()
         async with self._rendering:
             content = await asyncio.to_thread(signed, report, request.format or "json", key)
         return pb.DrillReportFile(job=report.job, content=content)
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
-        parts, arguments = self._context.dr, {**request.arguments, "scenario": request.scenario}
+        parts, arguments = dr_context(self._context), {**request.arguments, "scenario": request.scenario}
         arguments = with_plain_values(KIND, arguments, self._context.clock.unix_ms())
         name = f"{SCHEDULES}{parse_spec(arguments).scenario}"
         if not request.cron:
@@ -74,23 +71,25 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
 
     async def SetCanaries(self, request: pb.SetCanariesRequest, context: Context) -> pb.CanaryInfo:
         owner = await first_admin(self._context)
-        return self._canaries(await Canaries(self._context.dr).switch(request.every_seconds, owner=owner))
+        return self._canaries(await Canaries(dr_context(self._context)).switch(request.every_seconds, owner=owner))
 
     async def StopDrills(self, request: pb.StopDrillsRequest, context: Context) -> pb.StopDrillsReply:
-        stopped, left = await stop(self._context.dr, parse_job_name(request.job) if request.job else None)
+        stopped, left = await stop(dr_context(self._context), parse_job_name(request.job) if request.job else None)
         return pb.StopDrillsReply(stopped=map(job_name, stopped), injected=left)
 
     async def LendDrillIdentity(
         self, request: pb.LendDrillIdentityRequest, context: Context
     ) -> pb.LendDrillIdentityReply:
-        await lend(self._context.dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
+        await lend(
+            dr_context(self._context), parse_job_name(request.job), request.identity, deadline=self._context.deadline()
+        )
         return pb.LendDrillIdentityReply()
 
     async def _scenario(self, name: str, *, whole: bool) -> pb.DrillScenario:
         made = pb.DrillScenario(name=name, does=scenario_info(name).does)
-        reports = await Archive(self._context.dr).history(name)
+        reports = await Archive(dr_context(self._context)).history(name)
         made.runs.extend(map(_run, reports if whole else reports[-1:]))
-        if kept := await schedules(self._context.dr).find(SCHEDULES + name):
+        if kept := await schedules(dr_context(self._context)).find(SCHEDULES + name):
             schedule = kept.value
             made.cron, made.due_unix_ms, made.trouble = schedule.timetable.cron, schedule.due_unix_ms, schedule.trouble
         return made

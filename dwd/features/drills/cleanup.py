@@ -22,7 +22,7 @@ POLL_SECONDS = 0.1
 
 async def live_drills(parts: DrContext) -> tuple[JobRow, ...]:
     """Returns the unfinished drills, newest first."""
-    return (await parts.jobs().page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
+    return (await parts.jobs.page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
 
 
 async def stop(parts: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]]:
@@ -36,7 +36,7 @@ async def stop(parts: DrContext, job: JobId | None) -> tuple[list[JobId], list[s
         raise NotFound("drill.not_running", f"{job_name(job)} is no running drill", hint="see `dwctl drill list`")
     for one in chosen:
         with suppress(Conflict):  # it has just ended
-            await parts.jobs().ask(one, JobWish.CANCEL, deadline=parts.deadline())
+            await parts.jobs.ask(one, JobWish.CANCEL, deadline=parts.deadline())
 
     async def left() -> list[str]:
         return [kept.value.what async for kept in injections(parts).each() if job in {None, kept.value.job}]

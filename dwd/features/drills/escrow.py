@@ -48,7 +48,7 @@ async def lend(parts: DrContext, job: JobId, identity: bytes, *, deadline: float
         raise InvalidArgument("drill.identity", "that is no identity", hint="give a file of `dwctl backup keygen`")
     envelopes = parts.records(_KIND, Envelope)
     while (kept := await envelopes.find(_ONE)) is None or kept.value.job != job:
-        if (await parts.jobs().get(job, deadline=parts.deadline())).over or parts.clock.monotonic() > deadline:
+        if (await parts.jobs.get(job, deadline=parts.deadline())).over or parts.clock.monotonic() > deadline:
             name = job_name(job)
             raise Conflict("drill.not_asking", f"{name} asks for no identity", hint=f"see `dwctl job show {name}`")
         await asyncio.sleep(POLL_SECONDS)

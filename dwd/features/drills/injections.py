@@ -46,7 +46,7 @@ def injections(parts: DrContext) -> Records[Injection]:
 
 async def run_child(parts: DrContext, job: RunningJob, kind: str, arguments: Mapping[str, str]) -> JobRow:
     """Runs a job on behalf of a drill, never by force. Raises DwError unless it succeeds."""
-    book = parts.jobs()
+    book = parts.jobs
     plan, digest = await book.plan(kind, arguments, force=False)
     command = CreateJob(kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_by(job.id))
     child = JobId((await job.control(command)).count)
@@ -63,7 +63,7 @@ async def undo(parts: DrContext, job: JobId) -> bool:
     kept = await injections(parts).find(job_name(job))
     if kept is None:
         return True
-    book, one = parts.jobs(), kept.value
+    book, one = parts.jobs, kept.value
     live = (await book.page(over=False, limit=JOBS_LIVE_MAX, deadline=parts.deadline())).jobs
     if children := [row for row in live if row.asked_by == _by(job)]:
         for row in children:
@@ -104,7 +104,7 @@ async def _failed_back(parts: DrContext, one: Injection) -> bool:
     if not region.successor or not moves or moves[-1].by != _by(one.job):
         return True
     arguments = {"region": one.region, "reason": "drill"}
-    await parts.jobs().start(
+    await parts.jobs.start(
         "region.failback", arguments, agreed="", force=False, asked_by=_by(one.job), deadline=parts.deadline()
     )
     return False

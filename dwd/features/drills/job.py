@@ -133,7 +133,7 @@ class DrillKind:
             live=order.live,
             repo=order.repo,
             cluster=one_line(f"{topology.cluster.name if topology.cluster else ''} ({parts.cluster})"),
-            asked_by=one_line((await parts.jobs().get(job.id, deadline=parts.deadline())).asked_by),
+            asked_by=one_line((await parts.jobs.get(job.id, deadline=parts.deadline())).asked_by),
             runner=one_line(node_name(topology, parts.node)),
             scope=tuple(map(one_line, (*job.plan.lines, *job.plan.warnings))),
             began_unix_ms=parts.clock.unix_ms(),

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dwd.cluster.decommission.ports import Fleet
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.features.drills.canaries import Canaries
 from dwd.features.drills.cleanup import Janitor
 from dwd.features.drills.drill_run import Scenario
@@ -14,6 +16,7 @@ from dwd.features.drills.scenarios.quorum_loss import QuorumLoss
 from dwd.features.drills.scenarios.region_failover import CutRegion, PlannedMove
 from dwd.features.drills.scenarios.restores import Restore
 from dwd.features.drills.watch import DrillWatch
+from dwd.meta.jobs.kinds import JobKind
 from dwd.regions.failover.context import FailoverContext
 from dwd.runtime.worker import Worker
 
@@ -30,5 +33,10 @@ def drill_kind(parts: DrContext, fleet: Fleet, failover: FailoverContext) -> Dri
     return DrillKind(parts, lambda order: (live if order.live else scratch)[order.scenario], fleet.troubles)
 
 
-def drill_workers(parts: DrContext) -> tuple[Worker, ...]:
-    return Canaries(parts), Janitor(parts), DrillWatch(parts)
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    return (drill_kind(dr_context(context), context.survival.assessor.survey.fleet, context.regions.failover),)
+
+
+def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    dr = dr_context(context)
+    return Canaries(dr), Janitor(dr), DrillWatch(dr)

@@ -7,14 +7,15 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError
 from dwd.base.formats.audit.records import Record
 from dwd.base.units import DAY_SECONDS
+from dwd.features.context import FeatureContext
 from dwd.features.intrusion import operations
 from dwd.features.intrusion.core.detectors import TABLE
 from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts
 from dwd.features.intrusion.rpc.reports import decode_report
+from dwd.features.intrusion.wiring import intrusion_worker
 from dwd.meta.core.control.lookup import node_name
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import monitor_pb2 as pb
@@ -28,15 +29,11 @@ EVENTS_MAX = 1_000
 class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        monitor_pb2_grpc.add_MonitorServicer_to_server(self, server)
-
     async def GetSecurityStatus(self, request: pb.GetSecurityStatusRequest, context: Context) -> pb.SecurityStatus:
-        monitor = self._context.monitor
+        monitor = intrusion_worker(self._context)
         policy, leader = monitor.policy, monitor.leader()
         status = pb.SecurityStatus(
             watching=monitor.intrusion.watching,
@@ -68,7 +65,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def ListSecurityEvents(
         self, request: pb.ListSecurityEventsRequest, context: Context
     ) -> pb.ListSecurityEventsReply:
-        records, more = await self._context.monitor.findings.recorded(
+        records, more = await intrusion_worker(self._context).findings.recorded(
             since_ms=max(0, self._context.clock.unix_ms() - 1000 * (request.seconds or DAY_SECONDS)),
             detector=operations.detector_named(request.detector) if request.detector else None,
             limit=min(request.limit or EVENTS_DEFAULT, EVENTS_MAX),
@@ -79,7 +76,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return self._lockouts(self._in_force())
 
     async def Unlock(self, request: pb.UnlockRequest, context: Context) -> pb.LockoutsReply:
-        store, now_ms = self._context.monitor.store, self._context.clock.unix_ms()
+        store, now_ms = intrusion_worker(self._context).store, self._context.clock.unix_ms()
         return self._lockouts(await operations.unlock(store, request.target, now_ms))
 
     async def ListAllowances(self, request: pb.ListAllowancesRequest, context: Context) -> pb.ListAllowancesReply:
@@ -88,7 +85,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
     async def AddAllowance(self, request: pb.AddAllowanceRequest, context: Context) -> pb.Allowance:
         now_ms = self._context.clock.unix_ms()
         made = await operations.allow(
-            self._context.monitor.store,
+            intrusion_worker(self._context).store,
             request.target,
             detectors=request.detectors,
             until_ms=request.seconds and now_ms + 1000 * request.seconds,
@@ -99,20 +96,24 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return _allowance(made)
 
     async def RemoveAllowance(self, request: pb.RemoveAllowanceRequest, context: Context) -> pb.Allowance:
-        return _allowance(await operations.disallow(self._context.monitor.store, request.target))
+        return _allowance(await operations.disallow(intrusion_worker(self._context).store, request.target))
 
     async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
-        self._context.monitor.receive(decode_report(request))
+        intrusion_worker(self._context).receive(decode_report(request))
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
-        return pb.TellFailingReply(failing=_failing(await self._context.monitor.failing(ask=False)))
+        return pb.TellFailingReply(failing=_failing(await intrusion_worker(self._context).failing(ask=False)))
 
     def _in_force(self) -> list[Lockout]:
-        return Lockouts(self._context.monitor.store.lockouts()).in_force(self._context.clock.unix_ms())
+        return Lockouts(intrusion_worker(self._context).store.lockouts()).in_force(self._context.clock.unix_ms())
 
     def _allowances(self) -> list[Allowance]:
-        return [one for one in self._context.monitor.store.allowances() if one.holds(self._context.clock.unix_ms())]
+        return [
+            one
+            for one in intrusion_worker(self._context).store.allowances()
+            if one.holds(self._context.clock.unix_ms())
+        ]
 
     def _lockouts(self, lockouts: Iterable[Lockout]) -> pb.LockoutsReply:
         messages = map(_lockout, sorted(lockouts, key=lambda one: one.since_ms))

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass
+from contextlib import suppress
 
 from dwd.base.ids import NodeId
+from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.api.cluster import ClusterHistory, grpc_calls
+from dwd.features.metrics.api.servicer import MetricsServicer
 from dwd.features.metrics.archive import Archive
 from dwd.features.metrics.local import DISK_SECONDS, LocalHistory
-from dwd.node.context import NodeContext
-from dwd.node.metadata import Metadata
-from dwd.node.network import Network
 from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.serial import ThreadLanes
@@ -65,39 +62,37 @@ class HistoryWorker:
         return Progress.IDLE
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NodeHistory:
-    """Open it before the workers and close it after them: it takes a last sample then."""
+@per_node
+def cluster_history(context: FeatureContext) -> ClusterHistory:
+    node, clock = context.node, context.clock
 
-    cluster: ClusterHistory
-    worker: HistoryWorker
+    def names() -> dict[NodeId, str]:
+        topology = context.meta.view.topology_or_none()
+        rows = () if topology is None else topology.nodes
+        return {node: context.node_name} | {row.node: row.name for row in rows}
 
-    @classmethod
-    @asynccontextmanager
-    async def open(cls, node_context: NodeContext, network: Network, metadata: Metadata) -> AsyncIterator[NodeHistory]:
-        node, clock = node_context.identity.node_id, node_context.clock
+    archive = Archive(context.paths.metric_history, vfs=context.vfs, on_evicted=_EVICTED.add)
+    lanes = ThreadLanes(threads=1, name="dwd-history")
+    lane = lanes.lane("history")
+    local = LocalHistory(archive, clock=clock, thread=lane.submit, turns=in_turns)
+    worker = HistoryWorker(local)
 
-        def names() -> dict[NodeId, str]:
-            topology = metadata.client.view.topology_or_none()
-            rows = () if topology is None else topology.nodes
-            return {node: node_context.settings.node.name} | {row.node: row.name for row in rows}
+    async def close() -> None:
+        await context.workers.stop(worker.name)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DISK_SECONDS):
+                if worker.begun:
+                    await local.end()
+                lane.close(archive.close)
+                await lanes.close()
 
-        archive = Archive(node_context.paths.metric_history, vfs=node_context.vfs, on_evicted=_EVICTED.add)
-        lanes = ThreadLanes(threads=1, name="dwd-history")
-        lane = lanes.lane("history")
-        local = LocalHistory(archive, clock=clock, thread=lane.submit, turns=in_turns)
-        worker = HistoryWorker(local)
-        with ExitStack() as stack:
-            stack.callback(_FAILING.watch(lambda: int(bool(local.trouble))))
-            stack.callback(_SIZE.watch(lambda: archive.used_bytes))
-            stack.callback(_LEFT_OUT.watch(lambda: local.sampler.left_out))
-            cluster = ClusterHistory(local, node=node, names=names, calls=grpc_calls(network.channels), clock=clock)
-            try:
-                yield cls(cluster=cluster, worker=worker)
-            finally:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(DISK_SECONDS):
-                        if worker.begun:
-                            await local.end()
-                        lane.close(archive.close)
-                        await lanes.close()
+    context.workers.add(worker)
+    context.stack.callback(_FAILING.watch(lambda: int(bool(local.trouble))))
+    context.stack.callback(_SIZE.watch(lambda: archive.used_bytes))
+    context.stack.callback(_LEFT_OUT.watch(lambda: local.sampler.left_out))
+    context.stack.push_async_callback(close)
+    return ClusterHistory(local, node=node, names=names, calls=grpc_calls(context.channels), clock=clock)
+
+
+def servicer(context: FeatureContext) -> MetricsServicer:
+    return MetricsServicer(cluster_history(context), context.clock)

@@ -13,8 +13,8 @@ from typing import Any
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied
 from dwd.base.job_arguments import with_plain_words
 from dwd.base.units import format_duration
-from dwd.features.backup.context import DrContext
 from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task, failed
 from dwd.features.runbooks.core.model import Action, Entry, Runbook, State
@@ -28,9 +28,9 @@ _CHANGING = frozenset({Action.DO, Action.RUN, Action.ASK})
 class DryRun:
     """One dry run."""
 
-    def __init__(self, parts: DrContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
+    def __init__(self, parts: RunbookContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
         self._parts, self._webhooks, self._actor, self._secrets = parts, webhooks, actor, secrets
-        self._admin = parts.admin()
+        self._admin = parts.admin
         self._changed = False
 
     async def of(self, book: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:

@@ -21,8 +21,8 @@ import structlog
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
 from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.job_arguments import normalized
-from dwd.features.backup.context import DrContext
 from dwd.features.runbooks.calls import Webhooks, call, told, webhook_of
+from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.interpreter import Task, failed, in_doubt
 from dwd.features.runbooks.core.language import ATTEMPTS_MAX
@@ -49,9 +49,9 @@ _log = structlog.get_logger("dwd.dr")
 class StepExecutor:
     """Executes steps under one lease. `entries` are the steps as they were last recorded."""
 
-    def __init__(self, parts: DrContext, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
+    def __init__(self, parts: RunbookContext, webhooks: Webhooks, job: RunningJob, row: JobRow) -> None:
         self._parts, self._webhooks, self._job, self._row = parts, webhooks, job, row
-        self._journal, self._admin, self._now = Journal(parts), parts.admin(), parts.clock.unix_ms
+        self._journal, self._admin, self._now = Journal(parts), parts.admin, parts.clock.unix_ms
         self._secrets: dict[str, str] = {}
         self._unsealed: dict[str, bytes] = {}
         self._number = 0
@@ -147,7 +147,7 @@ class StepExecutor:
             actor = await self._starter(step.verb)
             try:
                 async with self._admin.starting(actor, step.verb, self._arguments(task)):
-                    job, joined = await parts.jobs().start(
+                    job, joined = await parts.jobs.start(
                         step.verb,
                         self._arguments(task),
                         agreed="",
@@ -171,7 +171,7 @@ class StepExecutor:
         kept, parts = await self._journal.steps.find(key_of(self._job.id, task.path)), self._parts
         wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
         while kept and more:
-            page = await parts.jobs().page(
+            page = await parts.jobs.page(
                 over=True, kind=task.step.verb, before=before, limit=20, deadline=parts.deadline()
             )
             more = page.more
@@ -183,7 +183,7 @@ class StepExecutor:
         return None
 
     async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
-        book, deadline, late = self._parts.jobs(), self._parts.deadline, False
+        book, deadline, late = self._parts.jobs, self._parts.deadline, False
         while not (row := await self._insist(lambda: book.get(job, deadline=deadline()))).over:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
             if (late or task.stop) and entry.joined:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.context import RunbookContext
 
 VERSION = 19
 """Before this, the earlier runner may have been of a release whose calls carry no fence."""
@@ -31,7 +31,7 @@ _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conf
 """In a `strong` bucket, other regions carry these out too."""
 
 
-def is_fenced(parts: DrContext, method: str) -> bool:
+def is_fenced(parts: RunbookContext, method: str) -> bool:
     """Returns whether the method changes things only by commands that carry the lease."""
     voted = method.startswith(_VOTED_ON) and parts.meta.view.federation() is not None
     return parts.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -13,7 +13,7 @@ from typing import Any
 
 from dwd.base.errors import DwError, NotFound, OutcomeUnknown, PermissionDenied
 from dwd.base.ids import JobId, job_name
-from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.model import JOB_KIND, Entry
 from dwd.meta.core.control.job_rows import JobRow
@@ -52,7 +52,7 @@ def packed(secrets: Mapping[str, str]) -> bytes:
 class Journal:
     """The records of all runs. Every call raises what `Records` raises."""
 
-    def __init__(self, parts: DrContext) -> None:
+    def __init__(self, parts: RunbookContext) -> None:
         self._parts = parts
         self.orders = parts.records("runbook.order", Run)
         self.runs = parts.records("runbook.run", Run)
@@ -64,7 +64,7 @@ class Journal:
         await self.orders.put(order, run, secret=packed(secrets))
         arguments = {"runbook": run.runbook, "order": order}
         try:
-            job, _ = await parts.jobs().start(
+            job, _ = await parts.jobs.start(
                 JOB_KIND, arguments, agreed="", force=False, asked_by=run.starter.name, deadline=parts.deadline()
             )
         except DwError as error:
@@ -78,7 +78,7 @@ class Journal:
         if role is Role.ADMIN:
             return
         kept = await self.runs.find(key_of(row.job))
-        starter = kept.value.starter if kept else await self._parts.admin().identify(row.asked_by)
+        starter = kept.value.starter if kept else await self._parts.admin.identify(row.asked_by)
         if role < starter.role:
             message = f"{job_name(row.job)} is for the role {starter.role.name.lower()} to pause, resume and cancel"
             raise PermissionDenied("runbook.role", message, hint=f"ask {starter.name}")
@@ -113,7 +113,7 @@ class Journal:
 
     async def trim(self, fence: Fence) -> None:
         """Removes the oldest runs that are over, and orders that never became a job."""
-        live = self._parts.jobs().live()
+        live = self._parts.jobs.live()
         running = {row.job for row in live}
         await self.runs.trim(RUNS_KEPT, spare=lambda run: run.job in running, details=self.steps, fence=fence)
         named = {argument.value for row in live for argument in row.arguments}

@@ -8,7 +8,7 @@ from importlib.resources import files
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.language import parse
 from dwd.features.runbooks.core.model import Runbook
 from dwd.features.runbooks.thread_pool import in_pool
@@ -32,12 +32,12 @@ def source_of(name: str) -> str:
     return shipped()[name]
 
 
-async def load(parts: DrContext, source: str) -> Runbook:
+async def load(parts: RunbookContext, source: str) -> Runbook:
     """Raises InvalidArgument."""
-    return await in_pool(parse, source, parts.admin().verbs)
+    return await in_pool(parse, source, parts.admin.verbs)
 
 
-def require_known_spellings(parts: DrContext, book: Runbook, kept_texts: Mapping[str, str]) -> None:
+def require_known_spellings(parts: RunbookContext, book: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
     places = [f"the value in line {line}" for line in book.new_spellings]
     booleans = (one.name for one in book.parameters if one.type == "boolean" and one.name in kept_texts)

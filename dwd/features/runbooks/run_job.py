@@ -11,8 +11,8 @@ from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, DwError, NotFound, PermissionDenied
 from dwd.base.ids import job_name, stamp_ms
-from dwd.features.backup.context import DrContext
 from dwd.features.runbooks.calls import Webhooks
+from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Turn
 from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clipped
 from dwd.features.runbooks.core.parameters import bind
@@ -38,12 +38,12 @@ class RunbookKind:
 
     name = JOB_KIND
 
-    def __init__(self, parts: DrContext, webhooks: Webhooks) -> None:
+    def __init__(self, parts: RunbookContext, webhooks: Webhooks) -> None:
         self._parts, self._webhooks = parts, webhooks
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
-        if sum(row.kind == JOB_KIND for row in self._parts.jobs().live()) >= LIVE_MAX:
+        if sum(row.kind == JOB_KIND for row in self._parts.jobs.live()) >= LIVE_MAX:
             raise Busy("runbook.live", f"{LIVE_MAX} runbooks are running", hint="see `dwctl runbook history`")
         source = ""
         if "order" in arguments:
@@ -74,7 +74,7 @@ class RunbookKind:
     async def _carry_out(self, job: RunningJob, mode: Mode) -> Run:
         """Returns the run once it is over."""
         parts, journal = self._parts, Journal(self._parts)
-        row = await parts.jobs().get(job.id, deadline=parts.deadline())
+        row = await parts.jobs.get(job.id, deadline=parts.deadline())
         kept = await journal.runs.find(key_of(job.id))
         run = kept.value if kept else await self._begin(journal, job, row)
         if run.state:
@@ -110,7 +110,7 @@ class RunbookKind:
                 runbook=job.arguments["runbook"],
                 source=source,
                 parameters=bind(await load(self._parts, source), _parameters(job.arguments), {})[0],
-                starter=await self._parts.admin().identify(row.asked_by, since=row.created),
+                starter=await self._parts.admin.identify(row.asked_by, since=row.created),
                 began_unix_ms=stamp_ms(row.created),
             )
         run = replace(run, job=job.id)

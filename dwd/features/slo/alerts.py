@@ -118,3 +118,4 @@ RULES = (
         group_by=("channel",),
     ),
 )
+SECTIONS = {"Objectives and alerts": RULES}

@@ -58,13 +58,14 @@ class Collector:
         spool: Spool,
         sample: Sampler,
         maintenance: Callable[[], Iterable[Exclusion]],
+        meter: SloMeter | None = None,
     ) -> None:
         self._node, self._view, self._clock, self._spool = node, meta.view, clock, spool
         self._catalogue, self._sample, self._maintenance = Catalogue(meta, clock), sample, maintenance
         self._batch = Batch()
         self._ticked_at = clock.monotonic()
         self._sealed_at = -math.inf
-        self.meter = SloMeter()
+        self.meter = meter or SloMeter()
         self.sealed: Callable[[], None] = lambda: None
 
     async def work(self) -> Progress:

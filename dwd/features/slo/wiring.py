@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
+from dwd.api.s3.server import S3Server
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.slo.meter import SloMeter
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.alerting.engine.service import AlertService
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
 from dwd.features.slo.alert_bridge import exclusions, message_of
 from dwd.features.slo.collector import Collector, Sender
@@ -18,22 +18,21 @@ from dwd.features.slo.months import ReportWorker
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
 from dwd.features.slo.watch import BudgetWatch
-from dwd.node.background import Background
+from dwd.meta.jobs.runner import JobRunner
 
 
-@asynccontextmanager
-async def counting(background: Background, alerts: AlertService) -> AsyncIterator[SloMeter]:
-    """Yields the meter for the listeners. They have to close first, so that their last requests are saved."""
-    node_context, workers = background.node_context, background.workers
-    meta, host, clock = background.metadata.client, background.metadata.host, node_context.clock
-    spool = Spool(node_context.files, node_context.paths.slo, f"{clock.unix_ms():012x}-{meta.random_id():016x}")
+async def start(context: FeatureContext) -> None:
+    workers = context.workers
+    meta, host, clock = context.meta, context.host, context.clock
+    spool = Spool(context.files, context.paths.slo, f"{clock.unix_ms():012x}-{meta.random_id():016x}")
     await spool.load()
-    walker, lag = background.healing.walker, background.regions.parts.lag
+    walker, lag = context.healing.walker, context.regions.lag
     collector = Collector(
-        node=node_context.identity.node_id,
+        node=context.node,
         meta=meta,
         clock=clock,
         spool=spool,
+        meter=context.get(S3Server).meter,
         sample=Samplers(meta=meta, host=host, clock=clock, blocks=walker.counting, lag=lag, uncounted=walker.uncounted),
         maintenance=lambda: exclusions(meta.view).values(),
     )
@@ -41,17 +40,15 @@ async def counting(background: Background, alerts: AlertService) -> AsyncIterato
     collector.begin()
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
-        meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, background)
+        meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, context)
     )
-    closer = ReportWorker(meta=meta, clock=clock, send=partial(_send, alerts))
-    background.jobs.runner.admission = Admission(meta, clock).blocker_of_job
-    async with AsyncExitStack() as stack:
-        stack.push_async_callback(collector.close)
-        stack.enter_context(watch.exported(spool))
-        for worker in (sender, collector, watch, closer):
-            workers.add(worker)
-            stack.push_async_callback(workers.remove, worker.name)
-        yield collector.meter
+    closer = ReportWorker(meta=meta, clock=clock, send=partial(_send, alert_service(context)))
+    context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
+    context.stack.push_async_callback(collector.close)
+    context.stack.enter_context(watch.exported(spool))
+    for worker in (sender, collector, watch, closer):
+        workers.add(worker)
+        context.stack.push_async_callback(workers.remove, worker.name)
 
 
 async def _send(alerts: AlertService, report: Report) -> None:
@@ -59,7 +56,7 @@ async def _send(alerts: AlertService, report: Report) -> None:
     _ = await alerts.send(message.dedup_key, message)
 
 
-def _hold_moves(background: Background, low: bool) -> None:
+def _hold_moves(context: FeatureContext, low: bool) -> None:
     """Moves are never held while a device is to be emptied, for it may be about to fail."""
-    devices = background.topology.devices().values() if low else ()
-    background.healing.queue.moves_held = low and all(one.writable for one in devices if one.health is DeviceHealth.UP)
+    devices = context.topology.devices().values() if low else ()
+    context.healing.queue.moves_held = low and all(one.writable for one in devices if one.health is DeviceHealth.UP)

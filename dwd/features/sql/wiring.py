@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 
 import structlog
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.scopes import covers, scope_of_caller
+from dwd.api.rest.authentication import Authenticator, ControlTokens
+from dwd.api.rest.exchange import Endpoint
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import DwError
+from dwd.features.audit.recording.context import AuditContext
+from dwd.features.context import FeatureContext, per_node
+from dwd.features.intrusion.wiring import intrusion_worker
+from dwd.features.sql.api.servicer import SqlServicer
+from dwd.features.sql.api.views import SqlViewsServicer
 from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.engine.pool import WorkerPool
 from dwd.features.sql.files.object_access import ObjectAccess
@@ -22,13 +28,14 @@ from dwd.features.sql.files.range_cache import RangeCache
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.files.views import Views
 from dwd.features.sql.ports import Requester, Sources
+from dwd.features.sql.rest.endpoints import sql_endpoints
+from dwd.features.sql.rest.pages import Pages
 from dwd.features.sql.service.injection_reporter import InjectionReporter
 from dwd.features.sql.service.queries import QueryService
 from dwd.features.sql.service.settings import CACHE
 from dwd.features.sql.service.telemetry import OPEN
 from dwd.features.sql.service.usage import Usage
 from dwd.features.sql.tables.system_tables import SystemTables
-from dwd.node.background import Background
 from dwd.runtime.tasks import Tasks
 
 LAST_SAVE_SECONDS = 1.0
@@ -36,19 +43,36 @@ LAST_SAVE_SECONDS = 1.0
 _log = structlog.get_logger("dwd.sql")
 
 
-@asynccontextmanager
-async def query_service(background: Background, context: AdminContext, s3: S3Server) -> AsyncIterator[QueryService]:
-    """Yields what the doors call. Its queries end with the block."""
-    node_context, meta, clock = background.node_context, context.meta, context.clock
+async def start(context: FeatureContext) -> None:
+    await asyncio.to_thread(shutil.rmtree, context.paths.sql, ignore_errors=True)  # spills that a crash has left
+    query_service(context)
+
+
+def sql_servicer(context: FeatureContext) -> SqlServicer:
+    return SqlServicer(context, query_service(context))
+
+
+def views_servicer(context: FeatureContext) -> SqlViewsServicer:
+    return SqlViewsServicer(context, query_service(context))
+
+
+def endpoints(context: FeatureContext) -> Sequence[Endpoint]:
+    authenticator = Authenticator(ControlTokens(context.meta.view, context.meta.freshness), context.clock)
+    return sql_endpoints(query_service(context), authenticator, Pages())
+
+
+@per_node
+def query_service(context: FeatureContext) -> QueryService:
+    meta, clock = context.meta, context.clock
     access = ObjectAccess(
-        objects=context.objects, middleware=node_context.middleware, clock=clock, keep_rate=s3.keep_rate
+        objects=context.objects, middleware=context.middleware, clock=clock, keep_rate=context.get(S3Server).keep_rate
     )
-    yielding, views = ReadThrottle(node_context.middleware, clock), Views(meta, context.regions.objects, clock)
+    yielding, views = ReadThrottle(context.middleware, clock), Views(meta, context.regions.objects, clock)
     recent = RangeCache(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
     async def sources(asker: Requester) -> Sources:
         visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
-        tables = SystemTables(context, node_context.middleware, yielding, asker)
+        tables = SystemTables(context, context.middleware, yielding, asker)
         denied = (*tables.unreadable(), *await views.unreadable(asker, visible))
         user = asker.caller.user or asker.request.who
         return Sources(
@@ -58,29 +82,29 @@ async def query_service(background: Background, context: AdminContext, s3: S3Ser
         )
 
     usage = Usage(meta, meta.view, clock)
-    suspicions = InjectionReporter(background.metadata.trail, meta, context.monitor.store.allowances, clock)
-    await asyncio.to_thread(shutil.rmtree, node_context.paths.sql, ignore_errors=True)  # spills that a crash has left
-    engine = WorkerPool(node_context.paths.sql, clock)
-    async with AsyncExitStack() as stack:
-        stack.callback(suspicions.close_period)
-        stack.push_async_callback(_save, usage)
-        stack.push_async_callback(engine.close)
-        tasks = Tasks("sql", lambda task, error: _log.error("a task failed", task=task, exc_info=error))
-        queries = QueryService(
-            node=context.node,
-            engine=engine,
-            sources=sources,
-            stored=meta.view.topology,
-            middleware=node_context.middleware,
-            usage=usage,
-            suspicions=suspicions,
-            tasks=await stack.enter_async_context(tasks),
-            clock=clock,
-        )
-        stack.callback(OPEN.watch(queries.readings))
-        background.workers.add(usage)
-        background.workers.add(suspicions)
-        yield queries
+    suspicions = InjectionReporter(
+        context.get(AuditContext).recorder, meta, intrusion_worker(context).store.allowances, clock
+    )
+    engine = WorkerPool(context.paths.sql, clock)
+    context.stack.callback(suspicions.close_period)
+    context.stack.push_async_callback(_save, usage)
+    context.stack.push_async_callback(engine.close)
+    tasks = Tasks("sql", lambda task, error: _log.error("a task failed", task=task, exc_info=error))
+    queries = QueryService(
+        node=context.node,
+        engine=engine,
+        sources=sources,
+        stored=meta.view.topology,
+        middleware=context.middleware,
+        usage=usage,
+        suspicions=suspicions,
+        tasks=context.stack.push_async_exit(tasks),
+        clock=clock,
+    )
+    context.stack.callback(OPEN.watch(queries.readings))
+    context.workers.add(usage)
+    context.workers.add(suspicions)
+    return queries
 
 
 async def _save(usage: Usage) -> None:

@@ -43,3 +43,4 @@ RULES = (
         runbook="docs/how-to/upgrade-a-cluster.md",
     ),
 )
+SECTIONS = {"Upgrades": RULES}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol
 
@@ -37,7 +36,7 @@ class PostUpgradeWorker:
     name = "upgrade.tend"
     idle_seconds = 5.0
 
-    def __init__(self, parts: UpgradeContext, *, copy: Copy, jobs: Callable[[], JobStore]) -> None:
+    def __init__(self, parts: UpgradeContext, *, copy: Copy, jobs: JobStore) -> None:
         self._parts, self._book, self._copy, self._jobs = parts, parts.book, copy, jobs
 
     async def work(self) -> Progress:
@@ -66,7 +65,7 @@ class PostUpgradeWorker:
         """Tries to start the finalize job until its plan is accepted. If it fails or is cancelled, operators decide."""
         by, deadline = f"{upgrade.by} (auto-finalize)", self._parts.clock.monotonic() + START_SECONDS
         try:
-            job, _ = await self._jobs().start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
+            job, _ = await self._jobs.start(FINALIZE, {}, agreed="", force=False, asked_by=by, deadline=deadline)
         except DwError as error:
             why = error.message[:REASON_CHARACTERS_MAX]
             await self._book.change(upgrade.number, lambda old: replace(old, auto_finalize_refusal=why), fence=None)

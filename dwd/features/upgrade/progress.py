@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
-from dwd.features.upgrade.core.status import UpgradeStatus, job_of, upgrade_status
+from dwd.features.context import FeatureContext
+from dwd.features.upgrade.core.status import UpgradeStatus, Waits, job_of, upgrade_status
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.client import MetaClient
 
@@ -19,3 +21,8 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
         running = {THIS}
     newest = next(reversed(UpgradeStore(meta, clock).known(meta.view)), None)
     return upgrade_status(newest, job_of(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP)))
+
+
+async def add_status(context: FeatureContext, reply: Any) -> None:
+    upgrade = upgrade_progress(context.meta, context.clock, (one.version for one in reply.nodes))
+    reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary

@@ -23,7 +23,7 @@ class UpgradeService:
         self,
         parts: UpgradeContext,
         *,
-        jobs: Callable[[], JobStore],
+        jobs: JobStore,
         findings: Callable[[UpgradeSpec], Awaitable[tuple[PreflightResult, ...]]],
         migrations: MigrationEngine,
     ) -> None:
@@ -43,11 +43,11 @@ class UpgradeService:
             upgrade = await self.book.require_newest()
             message = f"nothing runs that could be paused: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
-        return await self._jobs().ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
+        return await self._jobs.ask(row.job, JobWish.PAUSE, deadline=self._parts.deadline())
 
     async def resume(self, *, by: str) -> JobRow:
         """Resumes a paused job, or starts a new one if the last one ended early. Raises Conflict otherwise."""
-        jobs = self._jobs()
+        jobs = self._jobs
         if (row := await self.job()) is not None:
             return await jobs.ask(row.job, JobWish.RESUME, deadline=self._parts.deadline())
         upgrade = await self.book.require_newest()

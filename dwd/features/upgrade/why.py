@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import Waits, job_of
 from dwd.features.upgrade.progress import upgrade_progress
+from dwd.features.upgrade.wiring import node_upgrades
 
 
-async def explain(context: AdminContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
     if name != "upgrade":
         return None
-    newest = context.upgrades.book.known(context.meta.view)[-1:]
+    newest = node_upgrades(context).desk.book.known(context.meta.view)[-1:]
     return Explanation(
         id=str(newest[0].number) if newest else "none",
         what="upgrade",
@@ -23,10 +24,13 @@ async def explain(context: AdminContext, _seen: ClusterSnapshot, name: str) -> E
     )
 
 
-def reasons(context: AdminContext) -> tuple[Reason, ...]:
+def reasons(context: FeatureContext) -> tuple[Reason, ...]:
     found, job = upgrade_progress(context.meta, context.clock), job_of(context.jobs.live())
     if found.waits in {Waits.OPERATOR, Waits.FINALIZING}:
         return (Reason(about="the upgrade", waits_for=f"an operator: {found.summary}", next=found.next),)
     if job is not None:
         return (Reason(about="the upgrade", waits_for=job.blocker or "its job", next="dwctl upgrade status"),)
     return ()
+
+
+FINDERS = {"upgrade": explain}

@@ -5,18 +5,26 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.api.admin.context import RegionContext
+from dwd.api.plugins.access import denied
+from dwd.api.plugins.registry import job_roles
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import Release, series_at
 from dwd.cluster.failover.context import LocalContext
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext, per_node
+from dwd.features.metrics.wiring import cluster_history
 from dwd.features.slo.core.burns import breach
 from dwd.features.upgrade.cluster import LiveCluster
+from dwd.features.upgrade.config import Upgrade
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.values import FINALIZE, Method, PreflightResult, UpgradeSpec
 from dwd.features.upgrade.finalize import FinalizeKind
 from dwd.features.upgrade.hook import HookSwitcher
-from dwd.features.upgrade.kubernetes.wiring import kubernetes_switcher
+from dwd.features.upgrade.kubernetes.config import Kubernetes
+from dwd.features.upgrade.kubernetes.wiring import add_token_issuer, kubernetes_switcher
 from dwd.features.upgrade.migrations.engine import MigrationEngine
 from dwd.features.upgrade.migrations.local import LocalMigrations
 from dwd.features.upgrade.offline.catalogue import OFFLINE
@@ -29,19 +37,18 @@ from dwd.features.upgrade.regions.job import RegionsKind
 from dwd.features.upgrade.regions.store import RolloutStore
 from dwd.features.upgrade.regions.weight import Weight
 from dwd.features.upgrade.roll import RollKind
-from dwd.features.upgrade.rollback import RollbackKind
+from dwd.features.upgrade.rollback import RollbackKind, is_raised
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.features.upgrade.rpc.migrations import GrpcMigrating, MigratingService
 from dwd.features.upgrade.rpc.vitals import GrpcVitals
 from dwd.features.upgrade.service import UpgradeService
 from dwd.features.upgrade.slots.switcher import SlotSwitcher
 from dwd.features.upgrade.store import UpgradeStore
-from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.rows import Role
 from dwd.meta.jobs.kinds import JobKind
-from dwd.node.context import NodeContext
-from dwd.node.metadata import Metadata
-from dwd.node.network import Network
-from dwd.runtime.observability.query import MetricHistory
+from dwd.meta.store.databases import Databases
+from dwd.net.rpc.server import RpcServer
+from dwd.runtime.worker import Worker
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,27 +58,39 @@ class NodeUpgrades:
     tending: PostUpgradeWorker
     regions: RegionUpgrades
 
-    def is_finalizing(self) -> bool:
-        """Returns whether a node runs the job that finalises, by this node's copy of control."""
-        return any(row.kind == FINALIZE and row.state is JobState.RUNNING for row in self.parts.meta.view.live_jobs())
+
+def start(context: FeatureContext) -> None:
+    node_upgrades(context)
+    add_token_issuer(context, context.get(AuditContext).recorder)
 
 
-def node_upgrades(
-    node_context: NodeContext,
-    network: Network,
-    metadata: Metadata,
-    failover: LocalContext,
-    regions: RegionContext,
-    dr: DrContext,
-    history: MetricHistory,
-) -> NodeUpgrades:
-    node, meta, clock, channels = node_context.identity.node_id, dr.meta, node_context.clock, network.channels
-    switchers = _switchers(node_context, network)
+def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    return (node_upgrades(context).tending,)
+
+
+async def check_rollback(context: FeatureContext, role: Role) -> None:
+    """Undoing a finalised upgrade loses data, so it needs the right to finalise."""
+    if role not in job_roles(FINALIZE):
+        upgrade = await node_upgrades(context).desk.book.newest()
+        if upgrade is not None and is_raised(upgrade):
+            raise denied(role, "may not roll back an upgrade that was finalised", job_roles(FINALIZE))
+
+
+@per_node
+def node_upgrades(context: FeatureContext) -> NodeUpgrades:
+    failover, regions, dr, history = (
+        context.get(LocalContext),
+        context.regions,
+        dr_context(context),
+        cluster_history(context),
+    )
+    node, meta, clock, channels = context.node, dr.meta, context.clock, context.channels
+    switchers = _switchers(context)
     preflight = Preflight(survey=failover.assessor.survey, dr=dr, vitals=GrpcVitals(node, channels))
 
     def switcher(method: Method) -> Switcher:
         if method not in switchers:
-            message = f"node {node_context.settings.node.name} is not set up for the method {method.value!r}"
+            message = f"node {context.node_name} is not set up for the method {method.value!r}"
             raise InvalidArgument("upgrade.no_method", message, hint="any node may run the job: set it up on all")
         return switchers[method]
 
@@ -91,15 +110,14 @@ def node_upgrades(
     of_regions = _of_regions(parts, regions, dr)
     return NodeUpgrades(
         parts=parts,
-        desk=UpgradeService(
-            parts, jobs=dr.jobs, findings=findings, migrations=_migrations(node_context, network, metadata)
-        ),
+        desk=UpgradeService(parts, jobs=dr.jobs, findings=findings, migrations=_migrations(context)),
         tending=PostUpgradeWorker(parts, copy=meta.view, jobs=dr.jobs),
         regions=of_regions,
     )
 
 
-def upgrade_kinds(upgrades: NodeUpgrades, dr: DrContext) -> tuple[JobKind, ...]:
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    upgrades, dr = node_upgrades(context), dr_context(context)
     return (
         RollKind(
             upgrades.parts, findings=upgrades.desk.findings, series=lambda: series_at(dr.meta.version(CONTROL_GROUP))
@@ -132,22 +150,22 @@ def _of_regions(parts: UpgradeContext, regions: RegionContext, dr: DrContext) ->
     )
 
 
-def _migrations(node_context: NodeContext, network: Network, metadata: Metadata) -> MigrationEngine:
+def _migrations(context: FeatureContext) -> MigrationEngine:
     """Also registers this node's part in the migrations that others run."""
-    clock, scratch = node_context.clock, node_context.paths.scratch
+    clock, scratch = context.clock, context.paths.scratch
     local = LocalMigrations(
-        host=metadata.host, databases=metadata.databases, files=node_context.files, scratch=scratch, clock=clock
+        host=context.host, databases=context.get(Databases), files=context.files, scratch=scratch, clock=clock
     )
-    network.server.add(MigratingService(local).register)
-    nodes = GrpcMigrating(network.channels)
-    return MigrationEngine(meta=metadata.client, nodes=nodes, clock=clock, offline=OFFLINE.descriptions)
+    context.get(RpcServer).add(MigratingService(local).register)
+    nodes = GrpcMigrating(context.channels)
+    return MigrationEngine(meta=context.meta, nodes=nodes, clock=clock, offline=OFFLINE.descriptions)
 
 
-def _switchers(node_context: NodeContext, network: Network) -> dict[Method, Switcher]:
+def _switchers(context: FeatureContext) -> dict[Method, Switcher]:
     """Returns the methods that this node is set up for. The last is its default."""
-    found: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(network.channels)}
-    if (hook := node_context.settings.upgrade.hook) is not None:
+    found: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(context.channels)}
+    if (hook := context.get(Upgrade).hook) is not None:
         found[Method.HOOK] = HookSwitcher(hook)
-    if node_context.settings.kubernetes.stateful_set:
-        found[Method.KUBERNETES] = kubernetes_switcher(node_context)
+    if context.get(Kubernetes).stateful_set:
+        found[Method.KUBERNETES] = kubernetes_switcher(context)
     return found

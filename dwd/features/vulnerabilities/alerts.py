@@ -36,3 +36,4 @@ RULES = (
         runbook="docs/how-to/scan-without-the-internet.md",
     ),
 )
+SECTIONS = {"Dependencies": RULES}

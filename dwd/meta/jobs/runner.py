@@ -119,6 +119,11 @@ class JobRunner:
         """Returns whether this node lacks something that a job of that kind and those arguments needs."""
         self._declined: set[JobId] = set()
 
+    def add(self, kind: JobKind, *, endless: bool = False) -> None:
+        self._kinds[kind.name] = kind
+        if endless:
+            self._endless |= {kind.name}
+
     async def work(self) -> Progress:
         rows = self._meta.view.live_jobs()
         self._look_after(rows)

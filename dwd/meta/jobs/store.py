@@ -34,6 +34,9 @@ class JobStore:
         self._kinds = {kind.name: kind for kind in kinds}
         self._clock = clock
 
+    def add(self, kind: JobKind) -> None:
+        self._kinds[kind.name] = kind
+
     @property
     def kinds(self) -> list[str]:
         return sorted(self._kinds)

@@ -9,10 +9,9 @@ almost none. `short` reports that case.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from dwd.net.rpc.bulk.tickets import LANES_MAX, BulkMode
 from dwd.node.config.settings import Settings
+from dwd.runtime.config.fd_budget import FdBudget
 
 WRITER_FILES = 3
 """A database, its write-ahead log and the index of that."""
@@ -27,24 +26,6 @@ FILES_OF_PROCESS = 192
 """Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""
 CONNECTIONS_MIN = 64
 """What all listeners together may have, however low the limit is."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FdBudget:
-    """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
-
-    limit: int
-    needed: int
-    store: int
-    s3: int
-    grpc: int
-    admin: int
-    sql: int = 0
-
-    @property
-    def short(self) -> bool:
-        """The limit is below what the settings need."""
-        return self.limit < self.needed
 
 
 def fd_budget(settings: Settings, limit: int) -> FdBudget:

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_since, parse_time
 from dwd.base.job_arguments import normalized, with_plain_values

@@ -8,7 +8,8 @@ import pytest
 
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.paths import Paths, paths_of
+from dwd.node.paths import paths_of
+from dwd.runtime.config.paths import Paths
 
 
 def write_settings(root: Path, name: str) -> Settings:

@@ -8,7 +8,7 @@ import pytest
 import typer
 
 from dwctl.cmdline import tree
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument
 from dwd.node import cli
 from dwd.node.cli import init

@@ -18,8 +18,9 @@ from dwd.node.check import faults_of
 from dwd.node.cli import app
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.paths import Paths, claim_data, paths_of
+from dwd.node.paths import claim_data, paths_of
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import listening_ports, lock_holder
 from tests.unit.node.test_initialise import init

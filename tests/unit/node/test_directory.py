@@ -12,8 +12,9 @@ from unittest.mock import MagicMock
 import pytest
 
 from dwd import pb
-from dwd.api.admin.job_access import JOBS, require_job
-from dwd.api.plugins.access import METHODS, NODE_SERVICES, PREFIX
+from dwd.api.admin.job_access import require_job
+from dwd.api.plugins.access import NODE_SERVICES, PREFIX
+from dwd.api.plugins.registry import JOBS, METHODS
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import NodeId, Stamp
 from dwd.blocks.rpc import wire
@@ -23,7 +24,7 @@ from dwd.net.discovery.core.hints import Hint, Hints
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.directory import Membership
 from dwd.node.jobs import job_kinds
-from dwd.node.paths import Paths, load_peers, save_peers
+from dwd.node.paths import load_peers, save_peers
 from dwd.pb.addresses.v1 import addresses_pb2
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.blocks.v1 import rebuilds_pb2
@@ -31,6 +32,7 @@ from dwd.pb.meta.v1 import meta_pb2
 from dwd.pb.raft.v1 import raft_pb2
 from dwd.regions.replication.drop_copies import DropCopiesKind
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from tests.unit.node.rows import members
 

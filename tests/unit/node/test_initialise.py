@@ -21,9 +21,9 @@ from dwd.net.pki.tokens import JoinToken, decode_token, encode_token
 from dwd.node import join as joining
 from dwd.node.config.settings import Settings
 from dwd.node.initialise import Initialised, initialise, load_bootstrap
-from dwd.node.paths import Paths
 from dwd.node.removal import write_removed
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from tests.unit.node.conftest import write_settings
 

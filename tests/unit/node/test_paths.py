@@ -6,7 +6,8 @@ import pytest
 
 from dwd.base.errors import Conflict, Corrupt, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId
-from dwd.node.paths import DataClaim, Paths, claim_data
+from dwd.node.paths import DataClaim, claim_data
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 CLUSTER = ClusterId("ab" * 16)

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import StorageFailed
-from dwd.node.paths import Paths
 from dwd.node.starts import MARK, StartTokens
 from dwd.runtime.clock import SystemRng
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 

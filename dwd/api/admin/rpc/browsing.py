@@ -25,10 +25,6 @@ class BrowsingServicer(browsing_pb2_grpc.BrowsingServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        browsing_pb2_grpc.add_BrowsingServicer_to_server(self, server)
-
     async def ListObjectVersions(
         self, request: pb.ListObjectVersionsRequest, context: Context
     ) -> pb.ListObjectVersionsReply:

@@ -29,10 +29,6 @@ class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        access_pb2_grpc.add_BucketAccessServicer_to_server(self, server)
-
     async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
         actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}")
         if len(actions) != 1:

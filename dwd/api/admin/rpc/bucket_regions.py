@@ -44,10 +44,6 @@ class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        bucket_regions_pb2_grpc.add_BucketRegionsServicer_to_server(self, server)
-
     async def GetBucketRegions(self, request: pb.GetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
         return await self._shown(request.bucket)
 

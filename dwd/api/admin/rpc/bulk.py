@@ -41,10 +41,6 @@ class BulkServicer(bulk_pb2_grpc.BulkServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        bulk_pb2_grpc.add_BulkServicer_to_server(self, server)
-
     async def PutObjects(self, request: pb.PutObjectsRequest, context: Context) -> pb.BulkReply:
         _require_batch([len(one.data) for one in request.objects])
         deadline = self._context.deadline()

@@ -44,10 +44,6 @@ class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        conflicts_pb2_grpc.add_ConflictsServicer_to_server(self, server)
-
     async def CountConflicts(self, request: pb.CountConflictsRequest, context: Context) -> pb.CountConflictsReply:
         meta, deadline = self._context.meta, self._context.deadline()
         await self._context.regions.paxos.federation(deadline=deadline)

@@ -27,10 +27,6 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        consensus_pb2_grpc.add_ConsensusServicer_to_server(self, server)
-
     async def RaftStatus(self, request: pb.RaftStatusRequest, context: Context) -> pb.RaftStatusReply:
         groups = frozenset(GroupId(group) for group in request.groups)
         return await raft_status.raft_status(self._context, groups, local=request.local)

@@ -31,10 +31,6 @@ class DevicesServicer(devices_pb2_grpc.DevicesServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        devices_pb2_grpc.add_DevicesServicer_to_server(self, server)
-
     async def ListDevices(self, request: pb.ListDevicesRequest, context: Context) -> pb.ListDevicesReply:
         if request.local:
             return await _here(self._context)

@@ -30,10 +30,6 @@ class EventsServicer(events_pb2_grpc.EventsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        events_pb2_grpc.add_EventsServicer_to_server(self, server)
-
     async def ListEvents(self, request: pb.ListEventsRequest, context: Context) -> pb.ListEventsReply:
         if request.limit < 0:
             raise InvalidArgument("event.limit", "a limit is not negative", hint=f"0 means {LIST_DEFAULT}")

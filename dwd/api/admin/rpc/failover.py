@@ -28,10 +28,6 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        failover_pb2_grpc.add_FailoversServicer_to_server(self, server)
-
     async def ShowRegionHealth(self, request: pb.ShowRegionHealthRequest, context: Context) -> pb.ShowRegionHealthReply:
         matrix = await self._context.regions.failover.matrix()
         return pb.ShowRegionHealthReply(

@@ -47,10 +47,6 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        geo_pb2_grpc.add_GeoServicer_to_server(self, server)
-
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
         federation, peers = await chosen(self._context)
         found = await backlogs(self._context.meta, deadline=self._context.deadline())

@@ -42,10 +42,6 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        heal_pb2_grpc.add_HealingServicer_to_server(self, server)
-
     async def HealStatus(self, request: pb.HealStatusRequest, context: Context) -> pb.HealStatusReply:
         if request.local:
             return status_here(self._context)

@@ -11,15 +11,14 @@ import grpc
 
 from dwd.api.admin.context import TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.filters import unknown
-from dwd.api.admin.job_access import COSTLY_PLANS, require_job, require_start
+from dwd.api.admin.job_access import require_change, require_job, require_start
 from dwd.api.admin.rpc.events import event_message
 from dwd.api.admin.rpc.why_snapshot import take_snapshot
 from dwd.api.admin.scopes import require_job_in_scope
 from dwd.api.admin.why.find import explain
+from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import JobId, NodeId, hex_id, job_name, parse_job_name, stamp_ms
-from dwd.features.runbooks.core.model import JOB_KIND as RUNBOOK_KIND
-from dwd.features.runbooks.journal import Journal
 from dwd.meta.core.control.job_queries import NEWEST
 from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.net.pki.peers import PeerKind
@@ -44,12 +43,8 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        jobs_pb2_grpc.add_JobsServicer_to_server(self, server)
-
     async def PlanJob(self, request: pb.PlanJobRequest, context: Context) -> pb.JobPlanInfo:
-        if request.kind in COSTLY_PLANS:
+        if request.kind in JOBS and JOBS[request.kind].costly_plan:
             require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         arguments = dict(request.arguments)
         plan, found = await self._context.jobs.plan(request.kind, arguments, force=request.force)
@@ -114,9 +109,7 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
         deadline = self._context.deadline()
         found = await self._context.jobs.get(_job(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))
-        require_job(role, found.kind)
-        if found.kind == RUNBOOK_KIND:
-            await Journal(self._context.dr).require_say(role, found)
+        await require_change(self._context, role, found)
         row = await self._context.jobs.ask(found.job, wish, deadline=deadline)
         return job_info(self._context, row)
 

@@ -8,6 +8,7 @@ import grpc
 
 from dwd.api.admin import keys
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.points import KEY_WARNINGS
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.rpc.guard import peer_of
@@ -22,10 +23,6 @@ class KeysServicer(keys_pb2_grpc.KeysServicer):
 
     def __init__(self, context: AdminContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        keys_pb2_grpc.add_KeysServicer_to_server(self, server)
 
     async def KeyringStatus(self, request: pb.KeyringStatusRequest, context: Context) -> pb.KeyringStatusReply:
         found = await keys.keyring_status(self._context)
@@ -47,7 +44,8 @@ class KeysServicer(keys_pb2_grpc.KeysServicer):
         reply = _named_key(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
         if not request.enabled:
             kept = await keys.warn_of_kept_data(self._context, request.name)
-            reply.warning = f"{kept}\n{await keys.backup_warning(self._context)}".lstrip()
+            others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
+            reply.warning = "\n".join([kept, *others]).lstrip()
         return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:

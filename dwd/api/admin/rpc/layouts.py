@@ -31,10 +31,6 @@ class LayoutsServicer(layout_pb2_grpc.LayoutsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        layout_pb2_grpc.add_LayoutsServicer_to_server(self, server)
-
     async def ShowLayout(self, request: pb.ShowLayoutRequest, context: Context) -> pb.LayoutView:
         return await _view(self._context, request.profile)
 

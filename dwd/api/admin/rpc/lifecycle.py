@@ -29,10 +29,6 @@ class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        lifecycle_pb2_grpc.add_LifecycleServicer_to_server(self, server)
-
     async def ShowLifecycle(self, request: pb.ShowLifecycleRequest, context: Context) -> pb.ShowLifecycleReply:
         meta, deadline = self._context.meta, self._context.deadline()
         plan = await plan_of(meta, request.bucket, deadline=deadline)

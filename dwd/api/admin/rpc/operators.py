@@ -26,10 +26,6 @@ class OperatorsServicer(operators_pb2_grpc.OperatorsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        operators_pb2_grpc.add_OperatorsServicer_to_server(self, server)
-
     async def AddOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
         issued = await operators.add_operator(
             self._context,

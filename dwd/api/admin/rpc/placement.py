@@ -35,10 +35,6 @@ class PlacementServicer(placement_pb2_grpc.PlacementServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        placement_pb2_grpc.add_PlacementServicer_to_server(self, server)
-
     async def LocateObject(self, request: pb.LocateObjectRequest, context: Context) -> pb.ObjectPlacement:
         node, bucket, key = self._context, request.bucket, request.key
         KEY.check(key)

@@ -28,10 +28,6 @@ class ProfilesServicer(profiles_pb2_grpc.ProfilesServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        profiles_pb2_grpc.add_ProfilesServicer_to_server(self, server)
-
     async def ListProfiles(self, request: pb.ListProfilesRequest, context: Context) -> pb.ListProfilesReply:
         domains = profiles.domains(self._context)
         return pb.ListProfilesReply(

@@ -103,7 +103,7 @@ async def apply_recovery(
         what = f"carries on {len(carried)} groups" if carried else "goes on"
         yield pb.RecoveryProgress(step=f"{names.get(node, hex_id(node))} {what} in epoch {epoch_name(order.epoch)}")
     if gap := audit_gap(order):
-        context.custody.trail.note(gap)  # it waits in the spool until the trail has a leader
+        context.note_event(gap)  # it waits in the spool until the trail has a leader
     yield pb.RecoveryProgress(step="waiting for control to take the record")
     await _record(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)

@@ -31,10 +31,6 @@ class RegionsServicer(regions_pb2_grpc.RegionsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        regions_pb2_grpc.add_RegionsServicer_to_server(self, server)
-
     async def InitRegion(self, request: pb.InitRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
         endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)

@@ -26,10 +26,6 @@ class RemotesServicer(remotes_pb2_grpc.RemotesServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        remotes_pb2_grpc.add_RemotesServicer_to_server(self, server)
-
     async def SetRemote(self, request: pb.SetRemoteRequest, context: Context) -> pb.RemoteInfo:
         spec = remotes.RemoteSpec(
             name=request.name,

@@ -37,10 +37,6 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        shards_pb2_grpc.add_ShardsServicer_to_server(self, server)
-
     async def ListShards(self, request: pb.ListShardsRequest, context: Context) -> pb.ListShardsReply:
         return await self.listing()
 

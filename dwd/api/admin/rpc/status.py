@@ -6,11 +6,11 @@ import asyncio
 import resource
 import time
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.operators import operator_alarms
+from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.regions import summary
 from dwd.api.admin.rpc.certificates import authority_infos, certificate_alarms, certificate_info, is_urgent
 from dwd.api.admin.rpc.cluster_health import assess_health
@@ -20,10 +20,6 @@ from dwd.api.plugins.access import role_name
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.blocks.placement.stored import single_copy_buckets
-from dwd.features.alerting.api.queries import count_alerts
-from dwd.features.backup.restore import progress as restores
-from dwd.features.upgrade.core.status import Waits
-from dwd.features.upgrade.progress import upgrade_progress
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
@@ -61,10 +57,8 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     full = context.host.full()
     if full is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
-    trail = context.trail_standing()
-    reply.node.audit_lost = trail.lost
-    if trail.stalled:
-        reply.node.audit_waiting = trail.waiting
+    for add in await NODE_STATUS.in_use(context):
+        add(context, reply)
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
     reply.devices.extend(
         pb.DeviceInfo(
@@ -103,19 +97,16 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     if topology.layout is not None:
         reply.layout_epoch = topology.layout.epoch
     reply.regions = await summary(context)
-    with suppress(DwError):  # then it is not known
-        reply.alerts.CopyFrom(await count_alerts(context.alerts))
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
     add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
-    upgrade = upgrade_progress(context.meta, context.clock, (one.version for one in reply.nodes))
-    reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
-    reply.reasons.extend(restores.status_lines(context.dr))
+    for add in await CLUSTER_STATUS.in_use(context):
+        await add(context, reply)
     reply.reasons.extend(context.regions.warnings())
-    if reply.health == "healthy" and (is_urgent(reply.nodes, reply.authorities) or restores.why_pending(context.dr)):
+    if reply.health == "healthy" and is_urgent(reply.nodes, reply.authorities):
         reply.health = "degraded"
     return reply
 

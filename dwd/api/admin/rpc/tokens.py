@@ -24,10 +24,6 @@ class TokensServicer(tokens_pb2_grpc.TokensServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        tokens_pb2_grpc.add_TokensServicer_to_server(self, server)
-
     async def CreateToken(self, request: pb.CreateTokenRequest, context: Context) -> pb.Token:
         row, word = await tokens.create_token(
             self._context,

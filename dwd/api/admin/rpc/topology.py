@@ -36,10 +36,6 @@ class TopologyServicer(topology_pb2_grpc.TopologyServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        topology_pb2_grpc.add_TopologyServicer_to_server(self, server)
-
     async def ShowTree(self, request: pb.ShowTreeRequest, context: Context) -> pb.ShowTreeReply:
         if request.down_to not in {"", *LEVELS}:
             hint = f"one of {', '.join(LEVELS)}"

@@ -28,10 +28,6 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         self._trying = asyncio.Lock()
         """One object is tried at a time: as values its document takes ten times the memory of its bytes."""
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        validation_pb2_grpc.add_ValidationServicer_to_server(self, server)
-
     async def ListFields(self, request: pb.ListFieldsRequest, context: Context) -> pb.ListFieldsReply:
         found = (declared_as(request.name),) if request.name else declared()
         return pb.ListFieldsReply(fields=[_field(one) for one in found])

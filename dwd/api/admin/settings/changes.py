@@ -10,11 +10,12 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.admin.points import SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.api.admin.settings.names import key_words, text_words
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
@@ -23,7 +24,6 @@ from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_time
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.features.compliance.enforcement.floors import require_compliant
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
@@ -84,12 +84,13 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
 
 
 def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
-    """Raises InvalidArgument settings.contradiction, what `require_compliant` raises, and what the check of a value
+    """Raises InvalidArgument settings.contradiction, what a feature's check raises, and what the check of a value
     against the cluster raises.
     """
     proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
     proposal.require_consistent()
-    require_compliant(proposal)
+    for feature_check in SETTINGS_CHECKS.all():
+        feature_check(context, proposal)
     for key, text in proposal.edits.items():
         name, scope = split_key(key)
         if (text or name in CHECKED_WHEN_UNSET) and name in CATALOGUE and (check := CHECKS.get(CATALOGUE[name])):

@@ -7,7 +7,7 @@ from functools import partial
 
 from dwd.api.admin import profiles
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.settings.declaration import TIER, AnySetting, Values
@@ -20,7 +20,6 @@ from dwd.blocks.placement.goals import GOAL, policy_of
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal
-from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.workers.version import VERSION_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
@@ -82,17 +81,8 @@ def _is_not_past(context: AdminContext, values: Values) -> None:
         )
 
 
-def _is_not_shorter(context: AdminContext, values: Values) -> None:
-    if values[RETENTION_YEARS] < (years := context.custody.vault.years()):
-        raise SafetyRefused(
-            "settings.retention_shortened",
-            f"the audit trail is kept for {years} years, and that cannot be shortened",
-            hint=f"give {years} or more",
-        )
-
-
-CHECKED_WHEN_UNSET = frozenset({GOAL.name, RETENTION_YEARS.name})
-"""A bucket that loses its own goal gets one that was never checked for it. The default retention may be shorter."""
+CHECKED_WHEN_UNSET = frozenset({GOAL.name})
+"""A bucket that loses its own goal gets one that was never checked for it."""
 CHECKS: Mapping[AnySetting, Check] = {
     **{setting: partial(_can_be_stored, setting) for setting in CLASS_PLACES.values()},
     BANDWIDTH: _is_sent_to,
@@ -100,6 +90,5 @@ CHECKS: Mapping[AnySetting, Check] = {
     GOAL: _can_be_kept,
     PACE: partial(_has_devices, PACE),
     PERIOD_DAYS: partial(_has_devices, PERIOD_DAYS),
-    RETENTION_YEARS: _is_not_shorter,
     VERSION_MAX: _is_not_past,
 }

@@ -6,7 +6,7 @@ from contextlib import suppress
 from difflib import get_close_matches
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.base.settings.keys import Level, Scope, split_key

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.points import NOT_ROLLED_BACK
 from dwd.api.admin.settings.changes import Plan, check_edits
 from dwd.api.admin.settings.names import key_words
 from dwd.api.admin.settings.snapshot import Snapshot
 from dwd.base.errors import NotFound
 from dwd.base.settings.keys import split_key
-from dwd.features.compliance.enforcement.core.switches import is_switch
 from dwd.meta.core.control.settings.commands import SettingChangeRow
 
 _SEE = "`dwctl settings history` shows the versions"
@@ -28,7 +28,7 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, snapshot: Sn
         message = f"the history has versions {snapshot.oldest} to {snapshot.version}, not {to}"
         raise NotFound("settings.no_such_version", message, hint=_SEE)
     undone = [row for row in changes if row.version > to]
-    switches = sorted({row.key for row in undone if is_switch(row.key)})
+    switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.all())})
     undone = [row for row in undone if row.key not in switches]
     edits = {row.key: row.before for row in undone if _has_its_owner(context, row)}
     gone = sorted({row.key for row in undone} - edits.keys())

@@ -12,14 +12,13 @@ from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.reader import read_history
+from dwd.api.admin.points import CLUSTER_REASONS, EXPLAINERS
 from dwd.api.admin.why import bucket, cluster, device, goal, group, job, lookup, node, shard
 from dwd.api.admin.why.explanation import Explanation
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
-from dwd.features.alerting import why
-from dwd.features.upgrade import why as upgrade
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.net.middleware import current
@@ -43,14 +42,16 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
         whole = await _with_shards_and_goals(
             context, cluster.explain(seen), context.meta.shards(), context.meta.view.buckets()
         )
-        return replace(
-            whole, reasons=(*whole.reasons, *upgrade.reasons(context)), events=await _latest(context, seen, ())
-        )
+        more = [one for reasons in await CLUSTER_REASONS.in_use(context) for one in reasons(context)]
+        return replace(whole, reasons=(*whole.reasons, *more), events=await _latest(context, seen, ()))
+    finders = dict(_FINDERS)
+    for added in await EXPLAINERS.in_use(context):
+        finders |= added
     kind, _, name = wanted.partition("/")
-    named = name and kind in _FINDERS
-    readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in _FINDERS]
+    named = name and kind in finders
+    readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in finders]
     for kind, name in readings:
-        found = await _FINDERS[kind](context, seen, name)
+        found = await finders[kind](context, seen, name)
         if found is not None:
             pages = await asyncio.gather(*(_latest(context, seen, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
             events = sorted({event for page in pages for event in page}, key=lambda event: event.event)
@@ -145,10 +146,8 @@ _FINDERS: Mapping[str, Finder] = {
     "group": _group,
     "device": _device,
     "bucket": _bucket,
-    "upgrade": upgrade.explain,
     "block": _block,
     "object": _object,
-    "alert": why.explain,
 }
 """The keys are the kinds that may stand in front of a name. A name without one is tried in this order."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}

@@ -12,11 +12,10 @@ from typing import Any
 from dwd.api.console.graph import Graph, Line
 from dwd.api.console.history import SPANS, chosen_span, recorded
 from dwd.api.console.options import ROOT
-from dwd.api.console.page import Page, Part, Section, Values, View
+from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.base.errors import DwError
+from dwd.base.trends import SAMPLES_MIN, fall_per_second
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
-from dwd.features.alerting.core.conditions.forecast import SAMPLES_MIN, fall_per_second
-from dwd.features.alerting.pages import acknowledge
 
 LISTED_MAX = 5
 EVENTS_MAX = 6
@@ -135,6 +134,11 @@ async def _budgets(view: View) -> Values:
 
 async def _events(view: View) -> Values:
     return {"events": (await view.look("Events/ListEvents", latest=True, limit=EVENTS_MAX)).events[::-1]}
+
+
+async def acknowledge(view: View, form: Arguments) -> Done:
+    await view.call("Alerts/AcknowledgeAlerts", ids=[form["id"]], comment=form["comment"])
+    return Done(message=f"Alert {form['id']} is acknowledged. It escalates no further.")
 
 
 PAGES = (

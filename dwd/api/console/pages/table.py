@@ -18,31 +18,10 @@ from dwd.api.console.pages import (
     shards,
     topology,
 )
-from dwd.features.alerting import pages
-from dwd.features.audit import pages as audit
-from dwd.features.backup import pages as backups
-from dwd.features.compliance import pages as compliance
-from dwd.features.runbooks import pages as runbooks
-from dwd.features.slo import pages as slos
+from dwd.api.points import CONSOLE_PAGES
 
-PAGES: tuple[Page, ...] = (
-    *overview.PAGES,
-    *topology.PAGES,
-    *pages.PAGES,
-    *slos.PAGES,
-    *events.PAGES,
-    *buckets.PAGES,
-    *objects.PAGES,
-    *placement.PAGES,
-    *conflicts.PAGES,
-    *healing.PAGES,
-    *consensus.PAGES,
-    *shards.PAGES,
-    *regions.PAGES,
-    *jobs.PAGES,
-    *backups.PAGES,
-    *runbooks.PAGES,
-    *audit.PAGES,
-    *compliance.PAGES,
-    *settings.PAGES,
-)
+
+def all_pages() -> tuple[Page, ...]:
+    first = (overview, topology, buckets, objects, placement, conflicts, healing, consensus, shards, regions, jobs)
+    groups = (*(module.PAGES for module in first), *CONSOLE_PAGES.all(), events.PAGES, settings.PAGES)
+    return tuple(page for group in groups for page in group)

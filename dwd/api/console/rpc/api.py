@@ -7,17 +7,19 @@ Requests are given as fields, and answers are the protobuf messages themselves, 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from copy import copy
 from functools import cache
 from typing import Any
 
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import message_factory
 
+from dwd.api.admin.rpc.handlers import Servicers, implementation
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.rpc.middleware.interceptor import identify
-from dwd.api.plugins.access import METHODS, PREFIX, require_method
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, method_descriptor, require_method
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
 from dwd.meta.core.control.rows import Role
@@ -38,14 +40,14 @@ class Api:
 
     def __init__(
         self,
-        servicers: Iterable[object],
+        servicers: Servicers,
         ensure_fresh: Callable[[], Awaitable[None]],
         clock: Clock,
         middleware: Middleware,
     ) -> None:
         self._middleware = middleware
         self.visit = Request(door=Interface.CONSOLE)
-        self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
+        self._servicers = servicers
         self._ensure_fresh = ensure_fresh
         self._clock = clock
         self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
@@ -128,8 +130,7 @@ class Api:
             require_method(role, PREFIX + method)
         if not METHODS[PREFIX + method].without_control:
             await self._ensure_fresh()
-        service, _, name = method.partition("/")
-        behaviour = getattr(self._servicers[service], name)
+        behaviour = await implementation(self._servicers, method)
         return call, lambda message: behaviour(message, None)
 
 
@@ -151,6 +152,4 @@ def _request(method: str, fields: Fields) -> Any:
 
 @cache
 def _request_type(method: str) -> Any:
-    service, _, name = method.partition("/")
-    described = descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service)
-    return message_factory.GetMessageClass(described.methods_by_name[name].input_type)
+    return message_factory.GetMessageClass(method_descriptor(method).input_type)

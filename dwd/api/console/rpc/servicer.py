@@ -20,19 +20,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
-    """One a node. It makes no links until a console is there to take them."""
+    """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: AdminContext, console: tuple[Links, Callable[[], str]] | None) -> None:
+        """`console` holds the links, and returns an origin like "https://n1.example:7490". None: it is off."""
         self._context = context
-        self._console: tuple[Links, Callable[[], str]] | None = None
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        console_pb2_grpc.add_ConsoleServicer_to_server(self, server)
-
-    def offer(self, links: Links, origin: Callable[[], str]) -> None:
-        """Makes links from now on. `origin` tells where the admin listener is, like "https://n1.example:7490"."""
-        self._console = links, origin
+        self._console = console
 
     async def CreateLink(self, request: pb.CreateLinkRequest, context: Context) -> pb.SignInLink:
         if self._console is None:

@@ -6,18 +6,20 @@ The servicers are those that gRPC serves, and `dwd.api.plugins.access` says who 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from typing import Any
 
 from google.api import annotations_pb2
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import message_factory
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
+from dwd.api.admin.rpc.handlers import Servicers, implementation
 from dwd.api.admin.rpc.middleware.calls import describe, effect_of
 from dwd.api.admin.tokens import operator_role
-from dwd.api.plugins.access import METHODS, require_method, role_name
+from dwd.api.plugins.access import role_name
+from dwd.api.plugins.registry import METHODS, SERVICES, require_method, service_descriptor
 from dwd.api.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content, Location, Operation, Parameter, Schema
 from dwd.api.rest.core.problems import encode, problem_of
 from dwd.api.rest.core.routing import Template
@@ -33,43 +35,37 @@ from dwd.net.rpc.guard import calling
 from dwd.runtime.files import Buffer
 from dwd.runtime.turns import in_turns
 
-PACKAGE = "dwd.admin.v1"
 _WORDS = re.compile(r"[A-Z][a-z]*")
 
 
-def admin_endpoints(servicers: Iterable[object]) -> tuple[Endpoint, ...]:
+def admin_endpoints(servicers: Servicers) -> tuple[Endpoint, ...]:
     """Of all methods of the servicers that have a place in the REST API."""
     offered = [
-        (method, getattr(servicer, method.name))
-        for servicer in servicers
-        for method in _service(servicer).methods
+        method
+        for service in sorted(SERVICES)
+        for method in service_descriptor(service).methods
         if _rule(method).WhichOneof("pattern") is not None
     ]
     # All at once: what stands in a request is described as there, whichever method answers it too.
     shared = schemas(
-        [method.input_type for method, _ in offered if _rule(method).body],
-        [method.output_type for method, _ in offered],
+        [method.input_type for method in offered if _rule(method).body],
+        [method.output_type for method in offered],
     )
     return tuple(
         Endpoint(
             operation=_operation(method, shared),
-            handle=_handler(method, behaviour),
+            handle=_handler(method, servicers),
             effect=effect_of(_short(method)),
             method=_short(method),
         )
-        for method, behaviour in offered
+        for method in offered
     )
 
 
-def admin_tags(servicers: Iterable[object]) -> dict[str, str]:
+def admin_tags() -> dict[str, str]:
     """What each group of operations is about."""
-    found = [_service(servicer) for servicer in servicers]
+    found = map(service_descriptor, sorted(SERVICES))
     return {service.name.lower(): comment(service.file.name) for service in found}
-
-
-def _service(servicer: object) -> Any:
-    name = type(servicer).__name__.removesuffix("Servicer")
-    return descriptor_pool.Default().FindServiceByName(f"{PACKAGE}.{name}")
 
 
 def _rule(method: MethodDescriptor) -> Any:
@@ -133,14 +129,14 @@ def _short(method: MethodDescriptor) -> str:
     return f"{method.containing_service.name}/{method.name}"
 
 
-def _handler(method: MethodDescriptor, behaviour: Callable[[Any, Any], Any]) -> Handler:
+def _handler(method: MethodDescriptor, servicers: Servicers) -> Handler:
     make, name = message_factory.GetMessageClass(method.input_type), _full(method)
     has_body = bool(_rule(method).body)
 
     async def handle(exchange: Exchange) -> Reply:
         require_method(operator_role(exchange.bearer.role), name)
         exchange.refuse_idempotency_key()
-        request = make()
+        request, behaviour = make(), await implementation(servicers, _short(method))
         if has_body:
             read_body(request, await exchange.json_object(BODY_BYTES_MAX))
         else:

@@ -21,6 +21,7 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt
 from dwd.base.fast_dataclass import fast_dataclass
 
+CRASH_ACTION = "audit:ActsMayBeLost"
 VERSION = 1
 TEXT_BYTES_MAX = 24_576
 """A longer text is cut, and ends with the SHA-256 of the whole. The largest bucket policy fits."""

@@ -9,7 +9,6 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.remotes import check_authority
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
@@ -21,6 +20,8 @@ from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.features.alerting.channels.trial import trial_alert, try_channel
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.core.typed_matchers import checked_matchers
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
 from dwd.net.rpc.guard import peer_of
@@ -33,16 +34,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        alert_channels_pb2_grpc.add_AlertChannelsServicer_to_server(self, server)
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
-        rules = self._context.alerts.scene().rules
+        rules = alert_service(self._context).scene().rules
         channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from contextlib import suppress
+from typing import Any
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
@@ -18,6 +19,8 @@ from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import Alert, State
 from dwd.features.alerting.engine.evaluation import OWN_RULES
 from dwd.features.alerting.engine.service import AlertService
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import admin_pb2, alerts_pb2_grpc
 from dwd.pb.admin.v1 import alerts_pb2 as pb
@@ -97,9 +100,9 @@ async def list_history(desk: AlertService, request: pb.ListAlertHistoryRequest) 
     )
 
 
-async def list_rules(context: AdminContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
+async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
     """Asks the control group's leader first, because only it knows which rules could not be evaluated."""
-    leader, desk = context.host.leader_node(CONTROL_GROUP), context.alerts
+    leader, desk = context.host.leader_node(CONTROL_GROUP), alert_service(context)
     if leader and leader != context.node and not forwarded:
         with suppress(DwError):
             ask = alerts_pb2_grpc.AlertsStub(context.channels.to(leader)).ListAlertRules
@@ -128,3 +131,8 @@ def _limit(asked: int, default: int) -> int:
     if asked < 0:
         raise InvalidArgument("alert.limit", "a limit is not negative", hint=f"0 means {default}")
     return min(asked or default, PAGE_MAX)
+
+
+async def add_status(context: FeatureContext, reply: Any) -> None:
+    with suppress(DwError):  # the counts are then unknown
+        reply.alerts.CopyFrom(await count_alerts(alert_service(context)))

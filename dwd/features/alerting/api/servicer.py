@@ -7,7 +7,6 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.leaders import from_node
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import collect
@@ -19,6 +18,8 @@ from dwd.features.alerting.engine.core import outbox, overrides, policies, silen
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Alert, Policy, RuleOverride, Silence, Step
 from dwd.features.alerting.engine.service import AlertService, AlertSnapshot
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import alerts_pb2 as pb
 from dwd.pb.admin.v1 import alerts_pb2_grpc
@@ -30,12 +31,8 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        alerts_pb2_grpc.add_AlertsServicer_to_server(self, server)
 
     async def ListAlerts(self, request: pb.ListAlertsRequest, context: Context) -> pb.ListAlertsReply:
         return await queries.list_alerts(self._desk, request)
@@ -146,7 +143,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     @property
     def _desk(self) -> AlertService:
-        return self._context.alerts
+        return alert_service(self._context)
 
     def _now(self) -> AlertSnapshot:
         """Returns the alerts as the last change left them."""

@@ -8,12 +8,12 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.raft_status import not_held
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.features.alerting.signals import control, gauges, node
 from dwd.features.alerting.signals.gauges import Values
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.progress import upgrade_progress
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
@@ -34,7 +34,7 @@ class StateWatch:
     name = "alerts.signals"
     idle_seconds = 5.0
 
-    def __init__(self, context: AdminContext, *, patient_jobs: Collection[str]) -> None:
+    def __init__(self, context: FeatureContext, *, patient_jobs: Collection[str]) -> None:
         self._context = context
         self._stalls = control.Stalls(patient_jobs, context.meta, context.clock)
         self._dead_shards = 0

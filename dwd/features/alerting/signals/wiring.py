@@ -6,18 +6,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 
-from dwd.api.admin.context import AdminContext
 from dwd.features.alerting.signals.watch import StateWatch
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.state import Part
-from dwd.node.authority_job import RotateAuthorityKind
-from dwd.objects.transfer.mirror_job import MirrorKind
 
-PATIENT_JOBS = (MirrorKind.name, RotateAuthorityKind.name)
+PATIENT_JOBS = ("bucket.mirror", "authority.rotate")
 """A mirror waits for changes, and a rotation gives operators days to renew their certificates."""
 
 
 @contextmanager
-def watching_state(context: AdminContext) -> Iterator[None]:
+def watching_state(context: FeatureContext) -> Iterator[None]:
     watch = StateWatch(context, patient_jobs=PATIENT_JOBS)
     context.workers.add(watch)
     unwatch = context.meta.view.watch(partial(context.workers.wake, watch.name), frozenset({Part.TOPOLOGY}))

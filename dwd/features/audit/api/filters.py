@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from dwd.api.admin.filters import bucket_filter, caller_filter, no_match, unknown
-from dwd.api.plugins.access import METHODS
+from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import InvalidArgument
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.full_log import FullLog

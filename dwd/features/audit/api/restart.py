@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
 from dwd.base.units import first_few
 from dwd.features.audit.recording.bootstrap import Restart
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.queries import GetTopology
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -21,12 +23,12 @@ FOUNDING_SECONDS = 20.0
 POLL_SECONDS = 0.1
 
 
-async def restart_audit_log(context: AdminContext, reason: str, by: str) -> None:
+async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> None:
     """Returns once the note of the gap is under a signed root. Raises SafetyRefused, Conflict, Unavailable."""
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.founded()) is not None:
         await _require_lost(context)
-        sealed = await context.custody.vault.current()
+        sealed = await retention_context(context).vault.current()
         lost = f"its records after {sealed.sealed} are" if sealed.sealed else "all its records are"
         note = AuditEvent(
             at_ms=context.clock.unix_ms(),
@@ -44,10 +46,10 @@ async def restart_audit_log(context: AdminContext, reason: str, by: str) -> None
         if context.clock.monotonic() > deadline:
             raise Unavailable("audit.founding", "the new trail is not there yet", hint="see `dwctl worker list`")
         await asyncio.sleep(POLL_SECONDS)
-    await context.custody.history.reader.root_now()
+    await retention_context(context).history.reader.root_now()
 
 
-async def _require_lost(context: AdminContext) -> None:
+async def _require_lost(context: FeatureContext) -> None:
     rows = (await context.meta.read(GetTopology(), deadline=context.deadline(PEER_SECONDS))).nodes
     answers = await asyncio.gather(*(_has_replica(context, row.node) for row in rows))
     names = [(row.name or hex_id(row.node), answer) for row, answer in zip(rows, answers, strict=True)]
@@ -65,7 +67,7 @@ async def _require_lost(context: AdminContext) -> None:
         )
 
 
-async def _has_replica(context: AdminContext, node: NodeId) -> bool | None:
+async def _has_replica(context: FeatureContext, node: NodeId) -> bool | None:
     """Returns None for a node that does not answer."""
     if node == context.node:
         report = context.recovery.report()

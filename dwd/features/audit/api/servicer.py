@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator
 from contextlib import aclosing
 from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
+from dwd.api.rest.blobs.table import ENDPOINTS
+from dwd.api.s3.core.routing import Operation
 from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
 from dwd.base.remarks import kept_remark
@@ -22,6 +23,8 @@ from dwd.features.audit.retention.archive import ArchiveState
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.full_log import PAGE_RECORDS
 from dwd.features.audit.retention.proofs import prove
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext
 from dwd.net.middleware.current import changed
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import audit_pb2 as pb
@@ -38,13 +41,13 @@ REASON_CHARACTERS_MAX = 500
 class AuditServicer(audit_pb2_grpc.AuditServicer):
     """One a node. Streams look at the caller's role again and again, so that they end when it is revoked."""
 
-    def __init__(self, context: AdminContext, operations: Iterable[str]) -> None:
-        self._context, self._custody, self._history = context, context.custody, context.custody.history
-        self._filters = AuditFilters(self._history, operations)
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        audit_pb2_grpc.add_AuditServicer_to_server(self, server)
+    def __init__(self, context: FeatureContext) -> None:
+        self._context, self._custody, self._history = (
+            context,
+            retention_context(context),
+            retention_context(context).history,
+        )
+        self._filters = AuditFilters(self._history, _audited_operations())
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
         query = await self._filters.checked(query_of(request.filter, newest_first=request.newest_first))
@@ -168,3 +171,7 @@ def _natural(number: int, name: str) -> int:
     if number < 0:
         raise InvalidArgument("audit.negative", f"the {name} is negative", hint="give 0 or more")
     return number
+
+
+def _audited_operations() -> list[str]:
+    return [*(f"s3:{one.value}" for one in Operation), *(f"rest:{one.operation.name}" for one in ENDPOINTS)]

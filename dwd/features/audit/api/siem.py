@@ -10,17 +10,18 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.formats.audit.records import GENESIS, chained
 from dwd.base.ids import CONTROL_GROUP, stamp_of
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Cursor, Sink, bad_sink, checked, parse_kind, vendor_port
 from dwd.features.audit.siem.defaults import with_message_size, with_port
 from dwd.features.audit.siem.delivery import cluster_name, deliver
 from dwd.features.audit.siem.store import SinkStore
 from dwd.features.audit.siem.tls_stream import client_context
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import siem_pb2 as pb
 from dwd.pb.admin.v1 import siem_pb2_grpc
@@ -31,15 +32,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class SiemServicer(siem_pb2_grpc.SiemServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        siem_pb2_grpc.add_SiemServicer_to_server(self, server)
-
     async def AddSink(self, request: pb.AddSinkRequest, context: Context) -> pb.Sink:
-        head = await self._context.custody.history.reader.head(fresh=True)
+        head = await retention_context(self._context).history.reader.head(fresh=True)
         at_end = Cursor(next=head.last + 1, previous=head.hash, taken_ms=self._context.clock.unix_ms())
         wished = Sink(
             name=request.name,
@@ -71,7 +68,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
     async def ListSinks(self, request: pb.ListSinksRequest, context: Context) -> pb.ListSinksReply:
         sinks, last = await self._store.all(), None
         with suppress(Unavailable):
-            last = (await self._context.custody.history.reader.head()).last if sinks else 0
+            last = (await retention_context(self._context).history.reader.head()).last if sinks else 0
         return pb.ListSinksReply(sinks=[_info(sink, last) for sink in sinks])
 
     async def RemoveSink(self, request: pb.RemoveSinkRequest, context: Context) -> pb.RemoveSinkReply:

@@ -2,53 +2,69 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
 from dwd.api.admin.recoveries import records as recovery_records
+from dwd.base.errors import SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.settings.declaration import Values
+from dwd.base.settings.keys import CLUSTER
+from dwd.base.settings.proposal import Proposal
 from dwd.features.audit.recording.bootstrap import Restart
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.retention.anchors.registry import BEHIND
 from dwd.features.audit.retention.context import RetentionContext
+from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.features.audit.siem.store import oldest_needed
+from dwd.features.context import FeatureContext, per_node
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
-from dwd.node.background import Background
 from dwd.objects.service import ObjectService
+from dwd.objects.transfer.remotes import Remotes
 
 
-@asynccontextmanager
-async def retention_context(background: Background) -> AsyncIterator[RetentionContext]:
-    metadata, workers = background.metadata, background.workers
+@per_node
+def retention_context(context: FeatureContext) -> RetentionContext:
+    workers = context.workers
 
-    restart = Restart(meta=metadata.client, clock=background.node_context.clock)
+    restart = Restart(meta=context.meta, clock=context.clock)
 
     def recoveries() -> int:
-        if metadata.client.version(CONTROL_GROUP) < RENEWAL_VERSION:
+        if context.meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             return 0
-        return len(recovery_records(metadata.client.view.topology())) + restart.count()
+        return len(recovery_records(context.meta.view.topology())) + restart.count()
 
     async def needed_from() -> int | None:
         """Couriers of 1.1 cannot read sealed segments, so their records stay while one may still run."""
-        if metadata.client.version(CONTROL_GROUP) >= RENEWAL_VERSION:
+        if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
             return None
-        return await oldest_needed(metadata.client, background.node_context.clock)
+        return await oldest_needed(context.meta, context.clock)
 
     custody = RetentionContext(
-        cluster=background.node_context.identity.cluster_id,
-        trail=metadata.trail,
-        reader=metadata.trail_reader,
-        meta=metadata.client,
-        objects=ObjectService(replace(background.dr.objects, screen=None)),  # no rule on data may stop the sealing
-        remotes=background.dr.remotes,
-        links=background.regions.parts.links,
-        clock=background.node_context.clock,
+        cluster=context.cluster,
+        trail=context.get(AuditContext).recorder,
+        reader=context.get(AuditContext).reader,
+        meta=context.meta,
+        objects=ObjectService(replace(context.regions.objects, screen=None)),  # no rule on data may stop the sealing
+        remotes=context.get(Remotes),
+        links=context.regions.links,
+        clock=context.clock,
         recoveries=recoveries,
         needed_from=needed_from,
     )
-    async with AsyncExitStack() as stack:
-        stack.callback(BEHIND.watch(custody.anchors.behind))
-        for worker in (custody.archiver, custody.anchors):
-            workers.add(worker)
-            stack.push_async_callback(workers.remove, worker.name)
-        yield custody
+    context.stack.callback(BEHIND.watch(custody.anchors.behind))
+    for worker in (custody.archiver, custody.anchors):
+        workers.add(worker)
+        context.stack.push_async_callback(workers.remove, worker.name)
+    return custody
+
+
+def check_retention(context: FeatureContext, proposal: Proposal) -> None:
+    """Refuses a shorter retention, also one that comes from returning to the default."""
+    if RETENTION_YEARS.name not in proposal.edits:
+        return
+    if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).vault.years()):
+        raise SafetyRefused(
+            "settings.retention_shortened",
+            f"the audit trail is kept for {years} years, and that cannot be shortened",
+            hint=f"give {years} or more",
+        )

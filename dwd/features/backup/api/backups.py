@@ -6,7 +6,6 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
@@ -18,6 +17,8 @@ from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.status import maintenance_status
 from dwd.features.backup.schedules import Schedule, schedules
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.pb.admin.v1 import backups_pb2_grpc
@@ -28,15 +29,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        backups_pb2_grpc.add_BackupsServicer_to_server(self, server)
-
     async def SetBackupPolicy(self, request: pb.SetBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
-        parts, name = self._context.dr, request.name
+        parts, name = dr_context(self._context), request.name
         old, schedule = await policies(parts).find(name), await schedules(parts).find(schedule_name(name))
         wanted = _settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         wanted.MergeFrom(request.settings)
@@ -50,7 +47,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     async def ListBackupPolicies(
         self, request: pb.ListBackupPoliciesRequest, context: Context
     ) -> pb.ListBackupPoliciesReply:
-        parts = self._context.dr
+        parts = dr_context(self._context)
         if not request.name:
             return pb.ListBackupPoliciesReply(policies=await policy_infos(parts))
         policy = await require_policy(parts, request.name)
@@ -59,7 +56,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     async def RemoveBackupPolicy(
         self, request: pb.RemoveBackupPolicyRequest, context: Context
     ) -> pb.RemoveBackupPolicyReply:
-        await remove_policy(self._context.dr, request.name)
+        await remove_policy(dr_context(self._context), request.name)
         return pb.RemoveBackupPolicyReply()
 
 

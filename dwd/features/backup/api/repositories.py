@@ -8,7 +8,6 @@ from typing import Any
 import grpc
 import structlog
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import require_policy
@@ -22,6 +21,8 @@ from dwd.features.backup.repository.core.values import Manifest, Window
 from dwd.features.backup.repository.identities import parse_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
@@ -38,12 +39,8 @@ _log = structlog.get_logger("dwd.admin")
 class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
     """Answers for one node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        repositories_pb2_grpc.add_RepositoriesServicer_to_server(self, server)
 
     async def AddRepository(self, request: pb.AddRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         wish = registry.RepoSpec(
@@ -56,17 +53,17 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             identity=parse_identity(request.identity) if request.identity else None,
             take_over=request.take_over,
         )
-        repository = await registry.add_repo(self._context.dr, wish, self._probe)
+        repository = await registry.add_repo(dr_context(self._context), wish, self._probe)
         _log.info("repository added", repo=wish.name, location=wish.location, taken_over=wish.take_over, by=wish.by)
         return await self._info(wish.name, repository)
 
     async def ListRepositories(self, request: pb.ListRepositoriesRequest, context: Context) -> pb.ListRepositoriesReply:
-        found = [await self._info(kept.name) async for kept in repos(self._context.dr).each()]
+        found = [await self._info(kept.name) async for kept in repos(dr_context(self._context)).each()]
         return pb.ListRepositoriesReply(repositories=found)
 
     async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         try:
-            repository = await open_named(self._context.dr, request.name)
+            repository = await open_named(dr_context(self._context), request.name)
         except DwError as error:
             info = await self._info(request.name)
             info.alarms.append(f"{request.name} cannot be opened: {error.message}")
@@ -74,12 +71,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return await self._info(request.name, repository)
 
     async def RemoveRepository(self, request: pb.RemoveRepositoryRequest, context: Context) -> pb.RemoveRepositoryReply:
-        await registry.remove_repo(self._context.dr, request.name)
+        await registry.remove_repo(dr_context(self._context), request.name)
         _log.info("repository removed", repo=request.name, by=str(peer_of(context)))
         return pb.RemoveRepositoryReply()
 
     async def ChangeRecipients(self, request: pb.ChangeRecipientsRequest, context: Context) -> pb.RepositoryInfo:
-        repository = await open_named(self._context.dr, request.name, writable=True)
+        repository = await open_named(dr_context(self._context), request.name, writable=True)
         for recipient in (*request.add, *request.add_escrows):
             await repository.add_recipient(recipient, escrow=recipient in request.add_escrows)
             _log.info("recipient added", repo=request.name, recipient=recipient, by=str(peer_of(context)))
@@ -90,12 +87,14 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:
         zone, by = request.zone or "UTC", str(peer_of(context))
-        await schedule_maintenance(self._context.dr, request.name, request.work, request.cron, zone=zone, by=by)
+        await schedule_maintenance(
+            dr_context(self._context), request.name, request.work, request.cron, zone=zone, by=by
+        )
         return await self._info(request.name)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
-        repository = await open_named(self._context.dr, request.name)
-        made = {kept.value.backup: kept.value async for kept in runs(self._context.dr, request.name).each()}
+        repository = await open_named(dr_context(self._context), request.name)
+        made = {kept.value.backup: kept.value async for kept in runs(dr_context(self._context), request.name).each()}
         reader, reply = Reader(repository), pb.ListBackupsReply()
         if request.backup:
             manifests = [await reader.manifest(request.backup)]
@@ -103,7 +102,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             chain = await read_chain(repository, stubs=False, newest=max(made, default=0))
             manifests = [one for one in chain.manifests if request.policy in {"", one.policy}][-LISTED_MAX:]
             if request.policy and not (manifests or chain.damage):
-                await require_policy(self._context.dr, request.policy)
+                await require_policy(dr_context(self._context), request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
             await self._add_spans(reply, request, await reader.windows(request.policy))
         for manifest in manifests:
@@ -112,12 +111,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def HoldBackup(self, request: pb.HoldBackupRequest, context: Context) -> pb.HoldBackupReply:
         reason, by = None if request.release else request.reason, str(peer_of(context))
-        job = await set_legal_hold(self._context.dr, request.name, request.backup, reason)
+        job = await set_legal_hold(dr_context(self._context), request.name, request.backup, reason)
         _log.info("legal hold changed", repo=request.name, backup=request.backup, held=not request.release, by=by)
         return pb.HoldBackupReply(job=job_name(job) if job else "")
 
     async def ProbeDirectory(self, request: pb.ProbeDirectoryRequest, context: Context) -> pb.ProbeDirectoryReply:
-        await registry.check_directory(self._context.dr, request.location, request.file)
+        await registry.check_directory(dr_context(self._context), request.location, request.file)
         return pb.ProbeDirectoryReply()
 
     async def _probe(self, location: str, file: str) -> None:
@@ -144,7 +143,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             reply.windows.add(
                 policy=window.policy, from_unix_ms=stamp_ms(window.first), to_unix_ms=stamp_ms(window.last)
             )
-        async for kept in gaps(self._context.dr, request.name).each(request.policy and f"{request.policy}/"):
+        async for kept in gaps(dr_context(self._context), request.name).each(request.policy and f"{request.policy}/"):
             gap = kept.value
             end = min(
                 (stamp_ms(one.first) for one in windows if one.policy == gap.policy and one.first > gap.since),
@@ -154,8 +153,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         del reply.gaps[:-LISTED_MAX]
 
     async def _info(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
-        kept = await require_repo(self._context.dr, name)
-        repo, works = kept.value, await maintenance_status(self._context.dr, kept)
+        kept = await require_repo(dr_context(self._context), name)
+        repo, works = kept.value, await maintenance_status(dr_context(self._context), kept)
         info = pb.RepositoryInfo(
             name=name,
             location=repo.location,

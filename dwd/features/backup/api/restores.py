@@ -7,10 +7,11 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.ids import job_name, parse_job_name, stamp_ms
 from dwd.features.backup.restore.core.spec import time_of
 from dwd.features.backup.restore.history import record_of
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
 from dwd.pb.admin.v1 import restores_pb2_grpc
 
@@ -20,15 +21,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class RestoresServicer(restores_pb2_grpc.RestoresServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        restores_pb2_grpc.add_RestoresServicer_to_server(self, server)
-
     async def GetRestore(self, request: pb.GetRestoreRequest, context: Context) -> pb.RestoreInfo:
-        record = await record_of(self._context.dr, parse_job_name(request.job))
+        record = await record_of(dr_context(self._context), parse_job_name(request.job))
         proof = record.proof if record.ended_unix_ms else None
         return pb.RestoreInfo(
             job=job_name(record.job),

@@ -126,7 +126,7 @@ class Archiver:
             return
         if outdated or await schedules(parts).find(schedule_name(name)) is None:
             arguments = {"policy": name, "automatic": "true"}
-            await parts.jobs().start(
+            await parts.jobs.start(
                 RUN_KIND, arguments, agreed="", force=False, asked_by="archiver", deadline=parts.deadline()
             )
         lane.next_automatic_run = parts.deadline(AUTOMATIC_AGAIN_SECONDS)
@@ -137,7 +137,7 @@ class Archiver:
         if parts.clock.monotonic() >= lane.next_run and not live_runs(parts, name):
             kept = await self._tracks.find(name)  # a run may just have ended
             if kept is not None and not kept.value.archive:
-                await parts.jobs().start(
+                await parts.jobs.start(
                     RUN_KIND, {"policy": name}, agreed="", force=False, asked_by="archiver", deadline=parts.deadline()
                 )
                 lane.next_run = parts.deadline(RUN_AGAIN_SECONDS)

@@ -25,7 +25,7 @@ async def start_prune(parts: DrContext, repo: str) -> None:
     if await schedules(parts).find(prune_schedule(repo)) is None:
         return
     try:
-        await parts.jobs().start(
+        await parts.jobs.start(
             PRUNE_KIND, {"repo": repo}, agreed="", force=False, asked_by="full target", deadline=parts.deadline()
         )
     except DwError as error:

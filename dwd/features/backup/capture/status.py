@@ -60,7 +60,7 @@ class Status:
 async def status_of(parts: DrContext, name: str, policy: Policy) -> Status:
     """Raises what asking control raises. A shard that does not answer is an alarm."""
     track, schedule = await policy_cursors(parts).find(name), await schedules(parts).find(schedule_name(name))
-    jobs = await parts.jobs().page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=parts.deadline())
+    jobs = await parts.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=parts.deadline())
     status = Status(
         name=name,
         policy=policy,

@@ -77,7 +77,7 @@ async def numbers_in(repository: Repository, folder: str) -> set[int]:
 
 async def _start(parts: DrContext, repo: str, number: int, *, held: bool) -> JobId:
     arguments = {"repo": repo, "backup": f"b{number}", "after": "hold" if held else "release"}
-    job, _ = await parts.jobs().start(
+    job, _ = await parts.jobs.start(
         LOCK_KIND, arguments, agreed="", force=False, asked_by="legal hold", deadline=parts.deadline()
     )
     return job

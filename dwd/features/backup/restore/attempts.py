@@ -58,7 +58,7 @@ async def begin(parts: DrContext, job: JobId, arguments: Mapping[str, str], fenc
     """Has the shards note what clients change from now on. It can be repeated. Raises as `unfinished` does."""
     spec, trackers = parse_spec(arguments), [job]
     if parts.meta.version(CONTROL_GROUP) >= VERSION:
-        created = (await parts.jobs().get(job, deadline=parts.deadline())).created
+        created = (await parts.jobs.get(job, deadline=parts.deadline())).created
         shared = (await unfinished(parts, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
         new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
         trackers.append((await _attempts(parts).update(numbered(job), lambda old: old or new, fence=fence)).tracker)

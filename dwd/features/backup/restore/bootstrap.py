@@ -54,7 +54,7 @@ class BootstrapWorker:
         if order is None or (self._announced and self._nodes() < order.nodes):
             return Progress.IDLE
         # A node that stopped before `begun` must not restore again what clients have deleted since.
-        if not (await parts.jobs().page(over=True, kind=KIND, limit=1, deadline=parts.deadline())).jobs:
+        if not (await parts.jobs.page(over=True, kind=KIND, limit=1, deadline=parts.deadline())).jobs:
             if not self._announced:
                 await pendings(parts).put(ORIGIN, Pending(nodes=order.nodes, command=_command(order.arguments)))
                 self._announced = True
@@ -63,7 +63,7 @@ class BootstrapWorker:
                 await parts.meta.control(remote_command(parts, order.remote), deadline=parts.deadline())
             repo = Repo(location=order.location, read_only=True, added_unix_ms=parts.clock.unix_ms(), added_by="init")
             await repos(parts).put(ORIGIN, repo, secret=order.secret)
-            job, _ = await parts.jobs().start(
+            job, _ = await parts.jobs.start(
                 KIND, order.arguments, agreed="", force=False, asked_by="init", deadline=parts.deadline(PLAN_SECONDS)
             )
             _log.info("the cluster restores itself", job=job_name(job), location=order.location)

@@ -193,7 +193,7 @@ class RestoreKind:
         for attempt in await attempts.like(parts, spec, before=job.id):
             await attempts.end(parts, attempt.job)
         await attempts.end(parts, job.id)
-        started = (await parts.jobs().get(job.id, deadline=parts.deadline())).created
+        started = (await parts.jobs.get(job.id, deadline=parts.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
         await self._keep(job, replace(record, ended_unix_ms=parts.clock.unix_ms()))
         await history.trim(parts)
@@ -218,7 +218,7 @@ class RestoreKind:
             repo=spec.repo,
             backup=manifest.id,
             recovered=view.stamp,
-            started=(await parts.jobs().get(job.id, deadline=parts.deadline())).created,
+            started=(await parts.jobs.get(job.id, deadline=parts.deadline())).created,
             manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
             accounts=spec.accounts and not spec.scope.bucket,
             earlier=await attempts.unfinished(parts, spec, before=job.id),

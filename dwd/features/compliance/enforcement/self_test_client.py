@@ -91,9 +91,17 @@ def self_test_key() -> str:
 class SelfTestClient:
     """Runs one self-test at a time. The node sets the S3 and admin endpoints once they are open."""
 
-    def __init__(self, *, middleware: Middleware, register: GrantStore, sessions: Sessions, clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        middleware: Middleware,
+        register: GrantStore,
+        sessions: Sessions,
+        clock: Clock,
+        keys: dict[str, Credential] | None = None,
+    ) -> None:
         self._middleware, self._register, self._sessions, self._clock = middleware, register, sessions, clock
-        self.keys: dict[str, Credential] = {}
+        self.keys = {} if keys is None else keys
         self.s3_door: S3Endpoint | None = None
         self.admin_door: AdminCall | None = None
 

@@ -6,23 +6,30 @@ from functools import partial
 
 from dwd.api.admin.scopes import scope_of
 from dwd.base.formats.compliance import Check, CheckId
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.holders import Holders
 from dwd.features.compliance.reports.incidents import Incidents
 from dwd.features.compliance.reports.review_watch import ReviewWatch
 from dwd.features.compliance.reports.reviews import Reviews
-from dwd.node.background import Background
+from dwd.features.context import FeatureContext, per_node
 
 
-def reviews_of(background: Background, register: GrantStore) -> Reviews:
-    meta, clock = background.metadata.client, background.node_context.clock
-    holders = Holders(meta, clock, register, partial(scope_of, meta.view))
-    return Reviews(meta, clock, background.metadata.trail, holders)
+@per_node
+def grant_store(context: FeatureContext) -> GrantStore:
+    return GrantStore(meta=context.meta, clock=context.clock, ring=context.keyring())
 
 
-def reviewing(background: Background, reviews: Reviews) -> dict[CheckId, Check]:
+@per_node
+def reviews_of(context: FeatureContext) -> Reviews:
+    meta, clock = context.meta, context.clock
+    holders = Holders(meta, clock, grant_store(context), partial(scope_of, meta.view))
+    return Reviews(meta, clock, context.get(AuditContext).recorder, holders)
+
+
+def reviewing(context: FeatureContext, reviews: Reviews) -> dict[CheckId, Check]:
     """Adds the worker, and returns the checks."""
-    meta, node_context = background.metadata.client, background.node_context
-    watch = ReviewWatch(reviews, meta, node_context.clock, node_context.identity.cluster_id)
-    background.workers.add(watch)
-    return {CheckId.ACCESS_REVIEW: watch, CheckId.INCIDENTS: Incidents(meta, node_context.clock)}
+    meta = context.meta
+    watch = ReviewWatch(reviews, meta, context.clock, context.cluster)
+    context.workers.add(watch)
+    return {CheckId.ACCESS_REVIEW: watch, CheckId.INCIDENTS: Incidents(meta, context.clock)}

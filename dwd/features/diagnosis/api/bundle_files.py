@@ -6,15 +6,15 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.links import name_of
 from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
-from dwd.features.diagnosis.installation import LOOK_SECONDS
+from dwd.features.diagnosis.installation import LOOK_SECONDS, Installation
 from dwd.features.diagnosis.stacks import stacks
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -31,7 +31,7 @@ CALLED_MAX = 16
 """The number of peers that a node probes. Probing every pair would cost too much in a larger cluster."""
 
 
-async def bundle_file(context: AdminContext, node: NodeId, name: str) -> pb.Piece:
+async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Piece:
     """Builds the file locally, or fetches it from `node`. Raises NotFound and RPC errors."""
     if node != context.node:
         stub = stub_of(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
@@ -44,10 +44,11 @@ async def bundle_file(context: AdminContext, node: NodeId, name: str) -> pb.Piec
     return pb.Piece(content=kept, cut_bytes=len(content) - len(kept))
 
 
-async def _machine(context: AdminContext) -> bytes:
+async def _machine(context: FeatureContext) -> bytes:
     peers = neighbours(context, CALLED_MAX)
     machine, errors = await asyncio.gather(
-        context.installation.examine(context.clock), asyncio.gather(*(_why_unreached(context, row) for row in peers))
+        context.get(Installation).examine(context.clock),
+        asyncio.gather(*(_why_unreached(context, row) for row in peers)),
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
@@ -58,7 +59,7 @@ async def _machine(context: AdminContext) -> bytes:
     return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 
 
-async def _why_unreached(context: AdminContext, row: NodeRow) -> str:
+async def _why_unreached(context: FeatureContext, row: NodeRow) -> str:
     try:
         await ping(context, row.node)
     except VersionRefused:  # an earlier daemon, which did answer
@@ -68,24 +69,24 @@ async def _why_unreached(context: AdminContext, row: NodeRow) -> str:
     return ""
 
 
-async def _metrics(_context: AdminContext) -> bytes:
+async def _metrics(_context: FeatureContext) -> bytes:
     await increments.gather()
     return b"".join(await in_turns(render()))
 
 
-async def _stacks(_context: AdminContext) -> bytes:
+async def _stacks(_context: FeatureContext) -> bytes:
     return stacks().encode()
 
 
-async def _log(_context: AdminContext) -> bytes:
+async def _log(_context: FeatureContext) -> bytes:
     return recent_lines.ALL.text()
 
 
-async def _warnings(_context: AdminContext) -> bytes:
+async def _warnings(_context: FeatureContext) -> bytes:
     return recent_lines.WARNINGS.text()
 
 
-_MAKERS: Mapping[str, Callable[[AdminContext], Awaitable[bytes]]] = {
+_MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
     "log.jsonl": _log,
     MACHINE: _machine,
     "metrics.txt": _metrics,

@@ -6,16 +6,17 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError, InvalidArgument
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api import sources
 from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
 from dwd.features.diagnosis.core.doctor import CHECKS, Result, examine
 from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.features.diagnosis.installation import Installation
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 
 SOURCE_SECONDS = PIECE_SECONDS + 2.0
-_SOURCES: Mapping[Source, Callable[[AdminContext], Awaitable[sources.Addition]]] = {
+_SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]]] = {
     Source.STATUS: sources.status,
     Source.MACHINES: sources.machines,
     Source.PORTS: sources.ports,
@@ -28,13 +29,13 @@ _SOURCES: Mapping[Source, Callable[[AdminContext], Awaitable[sources.Addition]]]
 }
 
 
-async def run_checks(context: AdminContext, skip: frozenset[str]) -> pb.RunChecksReply:
+async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChecksReply:
     """Raises InvalidArgument for a check that does not exist, and Unavailable on a node without a copy of control."""
     if unknown := skip - {check.name for check in CHECKS}:
         hint = "`dwctl doctor --all` names the checks"
         raise InvalidArgument("doctor.no_check", f"there is no check {min(unknown)[:64]!r}", hint=hint)
     topology = context.meta.view.topology()
-    facts = Facts(now_ms=context.clock.unix_ms(), asked=context.installation.name)
+    facts = Facts(now_ms=context.clock.unix_ms(), asked=context.get(Installation).name)
     for addition in await asyncio.gather(*(_ask(context, source) for source in _SOURCES)):
         facts = addition(facts)
     return pb.RunChecksReply(
@@ -45,7 +46,7 @@ async def run_checks(context: AdminContext, skip: frozenset[str]) -> pb.RunCheck
     )
 
 
-async def _ask(context: AdminContext, source: Source) -> sources.Addition:
+async def _ask(context: FeatureContext, source: Source) -> sources.Addition:
     try:
         async with asyncio.timeout(SOURCE_SECONDS):
             return await _SOURCES[source](context)

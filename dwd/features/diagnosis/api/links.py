@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
 from dwd.base.units import natural
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.peers import neighbours, stub_of
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -21,7 +22,7 @@ ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
 
 
-async def show_links(context: AdminContext) -> pb.ShowLinksReply:
+async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
     """Raises Unavailable on a node without a copy of control."""
     found: dict[str, pb.NodeLinks] = {}
 
@@ -41,7 +42,7 @@ async def show_links(context: AdminContext) -> pb.ShowLinksReply:
     return pb.ShowLinksReply(nodes=[found[name] for name in sorted(found, key=natural)])
 
 
-async def links_here(context: AdminContext) -> pb.NodeLinks:
+async def links_here(context: FeatureContext) -> pb.NodeLinks:
     """Tests the routes of this node."""
     peers = {row.node for row in neighbours(context, TESTED_MAX)}
 
@@ -57,7 +58,7 @@ async def links_here(context: AdminContext) -> pb.NodeLinks:
     return pb.NodeLinks(links=sorted(links, key=lambda one: natural(one.to)))
 
 
-def name_of(context: AdminContext, node: NodeId) -> str:
+def name_of(context: FeatureContext, node: NodeId) -> str:
     """Returns the node's id where its name is not known here."""
     topology = context.meta.view.topology_or_none()
     row = None if topology is None else topology.node(node)

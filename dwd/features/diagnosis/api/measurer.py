@@ -8,14 +8,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import assert_never
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import Busy, DwError, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.limits import CHUNK_BYTES
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis import benchmarks
 from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.core.normal import Figure, Part
+from dwd.features.diagnosis.installation import Installation
 from dwd.meta.core.control.records.commands import ListRecords, SetRecord
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
@@ -35,7 +37,7 @@ Trial = Callable[[], Awaitable[list[Figure]]]
 class Measurer:
     """One a node. It measures one thing at a time, because two measurements would spoil each other."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._measuring = False
 
@@ -70,7 +72,7 @@ class Measurer:
 
     def _trials(self, part: Part) -> Mapping[str, Trial]:
         context = self._context
-        own, run = context.installation, partial(context.installation.probes.run, seconds=TARGET_SECONDS)
+        own, run = context.get(Installation), partial(context.get(Installation).probes.run, seconds=TARGET_SECONDS)
         match part:
             case Part.DISK:
                 return {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.rpc.events import event_message
 from dwd.api.admin.rpc.healing import cluster_healing
@@ -15,6 +15,8 @@ from dwd.api.admin.rpc.status import cluster_status
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
 from dwd.features.alerting.api.queries import worst_alerts
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.peers import stub_of
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.net.rpc.calls import call
@@ -26,7 +28,7 @@ EVENTS_MAX = 50
 ALERTS_MAX = 100
 
 
-async def overview(context: AdminContext) -> pb.Overview:
+async def overview(context: FeatureContext) -> pb.Overview:
     """Raises Unavailable on a node without a copy of control."""
     nodes = context.meta.view.topology().nodes
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
@@ -43,11 +45,11 @@ async def overview(context: AdminContext) -> pb.Overview:
         jobs=[job_info(context, row) for row in context.jobs.live()[:JOBS_MAX]],
         shards=shards.shards,
         events=map(event_message, history.events),
-        alerts=await worst_alerts(context.alerts, ALERTS_MAX),
+        alerts=await worst_alerts(alert_service(context), ALERTS_MAX),
     )
 
 
-async def _traffic(context: AdminContext, node: NodeId) -> pb.NodeTraffic | None:
+async def _traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffic | None:
     if node == context.node:
         return await traffic_here(context)
     try:
@@ -57,7 +59,7 @@ async def _traffic(context: AdminContext, node: NodeId) -> pb.NodeTraffic | None
         return None
 
 
-async def traffic_here(context: AdminContext) -> pb.NodeTraffic:
+async def traffic_here(context: FeatureContext) -> pb.NodeTraffic:
     """Tells what the gateway's metrics have counted, in its workers too."""
     await increments.gather()
     told = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)

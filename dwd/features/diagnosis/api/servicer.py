@@ -6,8 +6,8 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.ids import NodeId, hex_id
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api import bundle_files, doctor, links, overview
 from dwd.features.diagnosis.api.measurer import Measurer
 from dwd.meta.core.control.lookup import node_named
@@ -20,13 +20,9 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._measurer = Measurer(context)
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        diagnosis_pb2_grpc.add_DiagnosisServicer_to_server(self, server)
 
     async def RunChecks(self, request: pb.RunChecksRequest, context: Context) -> pb.RunChecksReply:
         return await doctor.run_checks(self._context, frozenset(request.skip))

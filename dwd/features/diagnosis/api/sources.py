@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin import profiles
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc import devices as device_calls
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.api.admin.rpc.workers import list_workers
@@ -22,7 +22,10 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
 from dwd.features.alerting.engine.core.outbox import dead_letters
+from dwd.features.alerting.wiring import alert_service
 from dwd.features.backup.api.backups import policy_infos
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.bundle_files import MACHINE, bundle_file
 from dwd.features.diagnosis.core.facts import (
     Alerting,
@@ -53,7 +56,7 @@ Addition = Callable[[Facts], Facts]
 CONNECTIONS_AT_ONCE = 64
 
 
-async def status(context: AdminContext) -> Addition:
+async def status(context: FeatureContext) -> Addition:
     found = await cluster_status(context)
     names = {node.id: node.name for node in found.nodes}
     up = {node.id for node in found.nodes if node.state == "up"}
@@ -84,7 +87,7 @@ async def status(context: AdminContext) -> Addition:
     return lambda facts: replace(facts, nodes=nodes, groups=groups, certificates=certificates, objects=objects)
 
 
-def _certificates(context: AdminContext, found: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
+def _certificates(context: FeatureContext, found: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
     for node in found.nodes:
         if (own := node.certificate).ends_unix_ms:
             begins, ends = own.begins_unix_ms, own.ends_unix_ms
@@ -99,7 +102,7 @@ def _certificates(context: AdminContext, found: admin_pb2.ClusterStatusReply) ->
             )
 
 
-async def machines(context: AdminContext) -> Addition:
+async def machines(context: FeatureContext) -> Addition:
     async def ask(row: NodeRow) -> Machine | None:
         try:
             return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
@@ -112,7 +115,7 @@ async def machines(context: AdminContext) -> Addition:
     return lambda facts: replace(facts, machines=told, missing=_with_silent(context, facts, Source.MACHINES, heard))
 
 
-async def ports(context: AdminContext) -> Addition:
+async def ports(context: FeatureContext) -> Addition:
     closed: list[ClosedPort] = []
 
     async def connect(place: tuple[NodeRow, str, str]) -> None:
@@ -155,7 +158,7 @@ async def _why_closed(host: str, port: int) -> str:
     return ""
 
 
-async def devices(context: AdminContext) -> Addition:
+async def devices(context: FeatureContext) -> Addition:
     found, now_ms = await device_calls.list_devices(context), context.clock.unix_ms()
     serving = [one for one in found.devices if one.state not in {"lost", "retired"}]
     told = tuple(
@@ -182,7 +185,7 @@ async def devices(context: AdminContext) -> Addition:
     )
 
 
-async def workers(context: AdminContext) -> Addition:
+async def workers(context: FeatureContext) -> Addition:
     found = await list_workers(context, local=False)
     names = {hex_id(row.node): row.name for row in context.meta.view.topology().nodes}
     told = tuple(
@@ -198,7 +201,7 @@ async def workers(context: AdminContext) -> Addition:
     return lambda facts: replace(facts, workers=told, missing=_with_silent(context, facts, Source.WORKERS, heard))
 
 
-async def control(context: AdminContext) -> Addition:
+async def control(context: FeatureContext) -> Addition:
     """Reads this node's copy, so that it works without a quorum."""
     view = context.meta.view
     domains, tier, topology = profiles.domains(context), profiles.tier(context), view.topology()
@@ -229,7 +232,7 @@ async def control(context: AdminContext) -> Addition:
     )
 
 
-def _upgrade(context: AdminContext) -> Upgrade | None:
+def _upgrade(context: FeatureContext) -> Upgrade | None:
     found = upgrade_progress(context.meta, context.clock)
     if found.waits is Waits.NOTHING:
         return None
@@ -237,7 +240,7 @@ def _upgrade(context: AdminContext) -> Upgrade | None:
     return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
 
 
-async def goals(context: AdminContext) -> Addition:
+async def goals(context: FeatureContext) -> Addition:
     missed: list[MissedGoal] = []
     for page in context.meta.view.bucket_pages():
         missed += [
@@ -254,7 +257,7 @@ async def goals(context: AdminContext) -> Addition:
     return lambda facts: replace(facts, missed_goals=tuple(missed))
 
 
-async def backups(context: AdminContext) -> Addition:
+async def backups(context: FeatureContext) -> Addition:
     told = tuple(
         Backup(
             name=one.name,
@@ -262,18 +265,18 @@ async def backups(context: AdminContext) -> Addition:
             automatic=bool(one.settings.schedule) or one.settings.continuous,
             alarms=tuple(one.alarms),
         )
-        for one in await policy_infos(context.dr)
+        for one in await policy_infos(dr_context(context))
     )
     return lambda facts: replace(facts, backups=told)
 
 
-async def alerts(context: AdminContext) -> Addition:
-    look = await context.alerts.look(nearby=True)
+async def alerts(context: FeatureContext) -> Addition:
+    look = await alert_service(context).look(nearby=True)
     dead = dead_letters(look.ledger.deliveries.values())
     told = Alerting(channels=len(look.scene.channels), unheard=look.unheard_rules(), dead_letters=dead)
     return lambda facts: replace(facts, alerting=told)
 
 
-def _with_silent(context: AdminContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:
+def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
     return {**facts.missing, source: f"{first_few(silent)} told nothing"} if silent else facts.missing

@@ -62,7 +62,7 @@ class DrainedNode:
                 message = f"node {row.name} is out of service already"
                 raise SafetyRefused("drill.tolerance", message, hint="undrain or remove it first")
         try:
-            plan, _ = await self._parts.jobs().plan("node.drain", {"node": order.node}, force=False)
+            plan, _ = await self._parts.jobs.plan("node.drain", {"node": order.node}, force=False)
         except SafetyRefused as error:
             message = f"the cluster cannot spare {order.node}: {error.message}"
             raise SafetyRefused("drill.tolerance", message, hint="add nodes, or leave out --node") from error

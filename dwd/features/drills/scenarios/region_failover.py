@@ -116,7 +116,7 @@ class PlannedMove:
                 raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
         if not (await Canaries(self._parts).notes()).every_seconds:
             raise SafetyRefused("drill.no_canaries", "canaries are off", hint="run `dwctl drill canary on` first")
-        plan, _ = await self._parts.jobs().plan("region.failover", {"region": order.region, "to": own}, force=False)
+        plan, _ = await self._parts.jobs.plan("region.failover", {"region": order.region, "to": own}, force=False)
         does = f"the REAL clients of {order.region} are moved to {own} by a planned failover, and back"
         return DrillPlan(scope=(does, *plan.lines, f"for the failback {own} holds writes likewise"))
 

@@ -36,10 +36,6 @@ class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
         self._history = history
         self._clock = clock
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        metrics_pb2_grpc.add_MetricsServicer_to_server(self, server)
-
     async def ListMetrics(self, request: pb.ListMetricsRequest, context: Context) -> pb.ListMetricsReply:
         wanted = request.containing.casefold()
         return pb.ListMetricsReply(

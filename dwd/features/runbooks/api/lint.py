@@ -4,22 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, partial
-from importlib import import_module
-from pkgutil import iter_modules
 from typing import Any
 
 from google.api import annotations_pb2
-from google.protobuf import descriptor_pool, json_format, message_factory
+from google.protobuf import json_format, message_factory
 
-from dwd.api.admin.job_access import JOBS
-from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import JOBS, METHODS, method_descriptor
 from dwd.base.errors import InvalidArgument
 from dwd.features.runbooks.core.admin_port import Method, Verbs
 from dwd.features.runbooks.core.language import lint
 from dwd.features.runbooks.core.model import Runbook, Step
 from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.library import source_of
-from dwd.pb.admin import v1
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
@@ -43,13 +40,10 @@ READING = frozenset(
 
 @cache
 def known_verbs() -> Verbs:
-    for module in iter_modules(v1.__path__, f"{v1.__name__}."):
-        if module.name.endswith("_pb2"):
-            import_module(module.name)
     methods = {}
     for full, access in METHODS.items():
         name = full.removeprefix(PREFIX)
-        found = _described(name)
+        found = method_descriptor(name)
         if access.roles and not (found.client_streaming or found.server_streaming or name.startswith(WITHHELD)):
             methods[name] = Method(
                 fields=frozenset(found.input_type.fields_by_name),
@@ -102,13 +96,8 @@ def _outline(steps: Iterable[Step], indent: str, label: str) -> Iterator[str]:
             yield from _outline(inner, f"{indent}  ", word)
 
 
-def _described(method: str) -> Any:
-    service, _, name = method.partition("/")
-    return descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service).methods_by_name[name]
-
-
 def request_of(method: str, request: Mapping[str, Any]) -> Any:
-    message = message_factory.GetMessageClass(_described(method).input_type)()
+    message = message_factory.GetMessageClass(method_descriptor(method).input_type)()
     for name, value in request.items():
         try:
             json_format.ParseDict({name: value}, message)

@@ -5,18 +5,20 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from dwd.api.admin import operators, tokens
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.job_access import require_job, require_start
+from dwd.api.admin.rpc.handlers import Servicers, implementation
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.rpc.middleware.interceptor import identify
-from dwd.api.plugins.access import METHODS, PREFIX, require_method
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, require_method
 from dwd.base.documents import as_document
 from dwd.base.errors import DwError, NotFound, PermissionDenied
+from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import known_verbs, request_of
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
 from dwd.meta.view import ControlView
@@ -43,12 +45,10 @@ def person_behind(view: ControlView, name: str) -> str:
 class LocalAdmin:
     """Implements `dwd.features.runbooks.core.admin_port.AdminPort`."""
 
-    def __init__(
-        self, context: AdminContext, servicers: Iterable[object], middleware: Middleware | None = None
-    ) -> None:
+    def __init__(self, context: FeatureContext, servicers: Servicers, middleware: Middleware | None = None) -> None:
         self._middleware = middleware or Middleware()
         self._context = context
-        self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
+        self._servicers = servicers
 
     @property
     def verbs(self) -> Verbs:
@@ -96,8 +96,7 @@ class LocalAdmin:
         freshness = self._context.meta.freshness
         if not METHODS[PREFIX + method].without_control and not freshness.is_fresh():
             await freshness.ensure()
-        service, _, name = method.partition("/")
-        behaviour = getattr(self._servicers[service], name)
+        behaviour = await implementation(self._servicers, method)
         message = request_of(method, request)
         with calling(self._peer(actor)):
             answer = as_document(

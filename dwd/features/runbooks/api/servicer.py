@@ -12,10 +12,10 @@ from typing import Any
 import grpc
 import structlog
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.filters import no_match
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import JobId, job_name, parse_job_name, stamp_ms
+from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import chosen_source, info_of, linted
 from dwd.features.runbooks.api.local_admin import person_behind
 from dwd.features.runbooks.core import replies
@@ -28,6 +28,7 @@ from dwd.features.runbooks.dry_run import DryRun
 from dwd.features.runbooks.journal import Journal, Run, key_of
 from dwd.features.runbooks.library import load, require_known_spellings, shipped
 from dwd.features.runbooks.thread_pool import in_pool
+from dwd.features.runbooks.wiring import runbook_context
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
@@ -46,20 +47,16 @@ _log = structlog.get_logger("dwd.admin")
 class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._readers = asyncio.Semaphore(READERS_MAX)
         self._shipped: list[pb.RunbookInfo] = []
         """They never change, and reading all of them takes longer than a page of the console may."""
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        runbooks_pb2_grpc.add_RunbooksServicer_to_server(self, server)
-
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
         if not self._shipped:
             async with self._readers:
-                self._shipped = [info_of(await load(self._context.dr, one)) for one in shipped().values()]
+                self._shipped = [info_of(await load(runbook_context(self._context), one)) for one in shipped().values()]
         return pb.ListRunbooksReply(runbooks=self._shipped)
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
@@ -67,7 +64,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             return await in_pool(linted, request)
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
-        parts, peer = self._context.dr, peer_of(context)
+        parts, peer = runbook_context(self._context), peer_of(context)
         # Control is not asked, so that a dry run works without a quorum.
         actor = Actor(
             name=str(peer), role=self._context.role_of(peer), person=person_behind(parts.meta.view, str(peer))
@@ -82,8 +79,8 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return found
 
     async def StartRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
-        parts = self._context.dr
-        book, run, secrets = await self._ordered(request, await parts.admin().identify(str(peer_of(context))))
+        parts = runbook_context(self._context)
+        book, run, secrets = await self._ordered(request, await parts.admin.identify(str(peer_of(context))))
         if book.has_scripts and not request.allow_scripts:
             message = f"{book.name} runs scripts on your machine"
             raise SafetyRefused("runbook.scripts", message, hint="read them, then say --allow-scripts")
@@ -93,7 +90,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def ListRunbookRuns(self, request: pb.ListRunbookRunsRequest, context: Context) -> pb.ListRunbookRunsReply:
         found = [
             _run(run, None if run.state else await self._row(run.job))
-            async for kept in Journal(self._context.dr).runs.each()
+            async for kept in Journal(runbook_context(self._context)).runs.each()
             if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
         if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
@@ -101,7 +98,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return pb.ListRunbookRunsReply(runs=found[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
-        journal, job = Journal(self._context.dr), parse_job_name(request.job)
+        journal, job = Journal(runbook_context(self._context)), parse_job_name(request.job)
         row, kept = await self._row(job), await journal.runs.find(key_of(job))
         if kept is None:
             if row is None:
@@ -126,7 +123,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
         entry = await self._say(request, context, replies.SCRIPT, replies.claimed)
-        secrets = await Journal(self._context.dr).secrets(parse_job_name(request.job))
+        secrets = await Journal(runbook_context(self._context)).secrets(parse_job_name(request.job))
         return pb.RunbookScript(
             script=entry.text,
             attempt=entry.tried_unix_ms,
@@ -142,14 +139,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(request.runbook), self._context.clock.unix_ms()
-        book = await load(self._context.dr, source)
-        require_known_spellings(self._context.dr, book, {})
+        book = await load(runbook_context(self._context), source)
+        require_known_spellings(runbook_context(self._context), book, {})
         values, secrets = bind(book, dict(request.parameters), dict(request.secrets))
         name = book.name if shipped().get(book.name, source) == source else book.name + OWN_FILE
         return book, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
 
     async def _say(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
-        parts, job = self._context.dr, parse_job_name(word.job)
+        parts, job = runbook_context(self._context), parse_job_name(word.job)
         journal, row = Journal(parts), await self._row(job)
         if (kept := await journal.runs.find(key_of(job))) is None:
             raise _no_run(job)
@@ -163,7 +160,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         if rule is replies.claimed and row.state is JobState.PAUSED:
             raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"see `dwctl job resume {word.job}`")
         of_script = want == replies.SCRIPT
-        actor = await parts.admin().identify(str(peer_of(context)), since=row.created if of_script else None)
+        actor = await parts.admin.identify(str(peer_of(context)), since=row.created if of_script else None)
         text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
         now, starter = parts.clock.unix_ms(), kept.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)

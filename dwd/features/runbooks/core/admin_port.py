@@ -7,7 +7,6 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from dwd.base.errors import Unavailable
 from dwd.meta.core.control.rows import Role
 
 
@@ -62,18 +61,3 @@ class AdminPort(Protocol):
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the answer as JSON. Raises what `require`, `Method.validate` and the method raise."""
         ...
-
-
-class AdminSocket:
-    """Holds the port, which a node can only make after its kinds of jobs."""
-
-    def __init__(self) -> None:
-        self._port: AdminPort | None = None
-
-    def plug(self, port: AdminPort) -> None:
-        self._port = port
-
-    def __call__(self) -> AdminPort:
-        if self._port is None:
-            raise Unavailable("dr.starting", "this node is still starting", hint="try again")
-        return self._port

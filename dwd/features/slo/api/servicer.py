@@ -8,11 +8,11 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.slo.objectives import Objective
 from dwd.base.units import first_few
+from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
 from dwd.features.slo.api.messages import (
     excluded_messages,
@@ -37,14 +37,10 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class SlosServicer(slos_pb2_grpc.SlosServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._ledger, self._months = SloReader(context.meta, context.clock), MonthlyReports(context.meta, context.clock)
         self._admission = Admission(context.meta, context.clock)
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        slos_pb2_grpc.add_SlosServicer_to_server(self, server)
 
     async def ListObjectives(self, request: pb.ListObjectivesRequest, context: Context) -> pb.ListObjectivesReply:
         return pb.ListObjectivesReply(objectives=map(objective_message, await self._ledger.catalogue.current()))

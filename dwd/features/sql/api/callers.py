@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.features.context import FeatureContext
 from dwd.features.sql.ports import Requester
 from dwd.net.middleware.current import served
 from dwd.net.pki.peers import Peer
 
 
-def operator_asker(context: AdminContext, peer: Peer) -> Requester:
+def operator_asker(context: FeatureContext, peer: Peer) -> Requester:
     """Must be called in the handler before its first yield. Raises PermissionDenied if the peer is not an operator."""
     role = context.role_of(peer)
 

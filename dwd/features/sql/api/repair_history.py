@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.healing import call_quickly, repairs_here, wanted_repairs
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.blocks.healing.repair_log import LIMIT_MAX, RepairState
+from dwd.features.context import FeatureContext
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import holds
 from dwd.features.sql.core.scans import Scan
@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
 
-async def repair_rows(context: AdminContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Raises Unavailable if a node that the filter admits does not answer, or cannot give more than its first page."""
     (since, until), nodes = scan.period(), scan.ranges("node")
     state = scan.only("state") if scan.only("state") in {one.value for one in RepairState} else ""
@@ -35,7 +35,7 @@ async def repair_rows(context: AdminContext, scan: Scan) -> AsyncGenerator[Itera
             asked.before_ms = edge
 
 
-async def _ask(context: AdminContext, node: NodeId, name: str, asked: pb.ListRepairsRequest) -> pb.ListRepairsReply:
+async def _ask(context: FeatureContext, node: NodeId, name: str, asked: pb.ListRepairsRequest) -> pb.ListRepairsReply:
     if node == context.node:
         return await repairs_here(context, wanted_repairs(asked))
     try:

@@ -10,13 +10,14 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.filters import caller_filter
 from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import RUNNING
 from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import NodeId
 from dwd.base.units import first_few
+from dwd.features.context import FeatureContext
 from dwd.features.sql.api.callers import operator_asker
 from dwd.features.sql.api.statements import replies_of, statement_of
 from dwd.features.sql.service.history import Entry
@@ -38,12 +39,8 @@ SEE_ALL = RUNNING | {Role.AUDITOR}
 class SqlServicer(sql_pb2_grpc.SqlServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext, queries: QueryService) -> None:
+    def __init__(self, context: FeatureContext, queries: QueryService) -> None:
         self._context, self._queries = context, queries
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        sql_pb2_grpc.add_SqlServicer_to_server(self, server)
 
     async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
         asker = operator_asker(self._context, peer_of(context))

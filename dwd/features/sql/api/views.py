@@ -8,8 +8,8 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.sql_text import identifier
+from dwd.features.context import FeatureContext
 from dwd.features.sql.api.callers import operator_asker
 from dwd.features.sql.core.answers import Column, Head
 from dwd.features.sql.core.catalogue import View
@@ -28,12 +28,8 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext, queries: Queries) -> None:
+    def __init__(self, context: FeatureContext, queries: Queries) -> None:
         self._context, self._queries = context, queries
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        sql_views_pb2_grpc.add_SqlViewsServicer_to_server(self, server)
 
     async def CreateView(self, request: pb.CreateViewRequest, context: Context) -> pb.SqlView:
         asker, taken = operator_asker(self._context, peer_of(context)), {table.name for table in TABLES}

@@ -6,27 +6,31 @@ import hmac
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
-from dwd.api.admin.context import AdminContext
+from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
-from dwd.features.sql.ports import Queries, Requester
+from dwd.features.context import FeatureContext
+from dwd.features.sql.config import Postgres
+from dwd.features.sql.ports import Requester
 from dwd.features.sql.postgres.ports import PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import SessionContext
 from dwd.features.sql.postgres.sign_in import wrong_password
 from dwd.features.sql.rest.callers import token_asker
+from dwd.features.sql.wiring import query_service
 from dwd.meta.core.control.state import Part
 from dwd.net.http.reloading_tls import tls_for
 from dwd.net.keys.api_tokens import PREFIX
 from dwd.net.middleware.request import Request
-from dwd.node.background import Background
-from dwd.node.shutdown import GracefulShutdown
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.authentication import Credentials
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.values import Caller
+from dwd.runtime.config.fd_budget import FdBudget
+from dwd.runtime.config.sections import Tls
 
 
 class KeysAndTokens:
@@ -68,34 +72,32 @@ class KeysAndTokens:
 
 
 @asynccontextmanager
-async def serving_postgres(
-    background: Background, context: AdminContext, queries: Queries, shutdown: GracefulShutdown
-) -> AsyncIterator[None]:
+async def serving_postgres(context: FeatureContext) -> AsyncIterator[None]:
     """Listens until the block ends, and then drains. Raises Unavailable when the port is taken."""
-    node_context, meta, clock = background.node_context, context.meta, context.clock
-    section, files = node_context.settings.postgres, node_context.settings.tls
+    meta, clock = context.meta, context.clock
+    section, files = context.get(Postgres), context.get(Tls)
     if (tls := tls_for("sql", files.postgres_certificate, files.postgres_key)) is not None:
-        background.workers.add(tls)
-    credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring)
+        context.workers.add(tls)
+    credentials = ControlCredentials(meta.view, meta.freshness, context.keyring())
     means = SessionContext(
-        queries=queries,
+        queries=query_service(context),
         accounts=KeysAndTokens(credentials, ControlTokens(meta.view, meta.freshness), clock),
         clock=clock,
-        logoff_seconds=context.compliance.sessions.logoff_seconds,
+        logoff_seconds=partial(session_seconds_max, context),
     )
     options = PostgresOptions(
         host=section.listen.host,
         port=section.listen.port,
         tls=tls,
         tls_proxy=section.tls_proxy,
-        connections_max=node_context.descriptors.sql,
+        connections_max=context.get(FdBudget).sql,
         idle_seconds=section.idle_minutes * 60.0,
         infer_parameter_types=section.infer_parameter_types,
     )
-    server = PostgresServer(means, node_context.middleware, options)
+    server = PostgresServer(means, context.middleware, options)
     async with AsyncExitStack() as stack:
         stack.callback(meta.view.watch(server.accounts_changed, frozenset({Part.USERS, Part.API_TOKENS})))
-        stack.push_async_callback(lambda: server.stop(shutdown.seconds_left()))
+        stack.push_async_callback(lambda: server.stop(context.drain_seconds()))
         await server.start()
         yield
 

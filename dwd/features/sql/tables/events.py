@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.reader import read_history
 from dwd.base.ids import event_name
+from dwd.features.context import FeatureContext
 from dwd.features.sql.core.errors import stale_table
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.scans import Scan
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 
 
-async def event_rows(context: AdminContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     since, until = scan.period()
     before, more = 0, since < until
     while more:

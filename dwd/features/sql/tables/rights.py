@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from dwd.api.admin.rpc.middleware.calls import call_of
 from dwd.api.admin.scopes import covers, scope_of_caller
-from dwd.api.plugins.access import METHODS, PREFIX, denied
+from dwd.api.plugins.access import PREFIX, denied
+from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import PermissionDenied
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.tables import AUDIT, BUCKETS, EVENTS, LEDGER, METRICS, OBJECT_VERSIONS, OBJECTS, SLO, TABLES

@@ -6,8 +6,10 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
 from itertools import islice
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvariantViolation
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext
+from dwd.features.metrics.wiring import cluster_history
 from dwd.features.slo.reader import SloReader
 from dwd.features.sql.api.repair_history import repair_rows
 from dwd.features.sql.core import tables
@@ -31,7 +33,9 @@ PAGE_ROWS = 1_000
 class SystemTables:
     """Implements `Tables`."""
 
-    def __init__(self, context: AdminContext, middleware: Middleware, yielding: ReadThrottle, asker: Requester) -> None:
+    def __init__(
+        self, context: FeatureContext, middleware: Middleware, yielding: ReadThrottle, asker: Requester
+    ) -> None:
         self.tables = tables_of(asker)
         """What the asker's catalogue has."""
         self._context, self._yielding = context, yielding
@@ -69,9 +73,9 @@ class SystemTables:
                 return event_rows(context, scan)
             case tables.AUDIT.name:
                 nodes = {row.node: row.name for row in context.meta.view.topology().nodes}
-                return audit_rows(context.custody.history, nodes, scan)
+                return audit_rows(retention_context(context).history, nodes, scan)
             case tables.METRICS.name:
-                return metric_rows(context.history, context.clock, scan)
+                return metric_rows(cluster_history(context), context.clock, scan)
             case tables.SLO.name:
                 return slo_rows(SloReader(context.meta, context.clock))
             case tables.LEDGER.name:

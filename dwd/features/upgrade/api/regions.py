@@ -7,12 +7,13 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.job_access import require_job
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.base.errors import NotFound
 from dwd.base.ids import JobId, job_name
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.core.values import REGIONS, RegionStep
+from dwd.features.upgrade.wiring import node_upgrades
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import region_upgrades_pb2 as pb
 from dwd.pb.admin.v1 import region_upgrades_pb2_grpc
@@ -23,12 +24,8 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        region_upgrades_pb2_grpc.add_RegionUpgradesServicer_to_server(self, server)
 
     async def ShowRegionUpgrade(self, request: pb.ShowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
         return await self._status()
@@ -36,11 +33,11 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
     async def ApproveRegionWeight(self, request: pb.ApproveRegionWeightRequest, context: Context) -> pb.RegionUpgrade:
         peer = peer_of(context)
         require_job(self._context.role_of(peer), REGIONS)
-        await self._context.region_upgrades.rollouts.approve(request.region, request.percent, by=str(peer))
+        await node_upgrades(self._context).regions.rollouts.approve(request.region, request.percent, by=str(peer))
         return await self._status()
 
     async def AllowRegionUpgrade(self, request: pb.AllowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
-        await self._context.region_upgrades.agent.allow(
+        await node_upgrades(self._context).regions.agent.allow(
             request.target, by=str(peer_of(context)), waivable=request.waivable
         )
         return await self._status()
@@ -48,11 +45,11 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
     async def WithdrawFromRegionUpgrade(
         self, request: pb.WithdrawFromRegionUpgradeRequest, context: Context
     ) -> pb.RegionUpgrade:
-        await self._context.region_upgrades.agent.withdraw()
+        await node_upgrades(self._context).regions.agent.withdraw()
         return await self._status()
 
     async def _status(self) -> pb.RegionUpgrade:
-        parts = self._context.region_upgrades
+        parts = node_upgrades(self._context).regions
         consent, itinerary = await parts.agent.consent(), await parts.rollouts.newest()
         here = pb.RegionConsent(allows=consent.target, allowed_by=consent.by, percent=await parts.weight.percent())
         here.waivable.extend(consent.waivable)

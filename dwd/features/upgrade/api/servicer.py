@@ -6,15 +6,16 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.job_access import require_job
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.base.ids import CONTROL_GROUP
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.api.migrations import list_migrations, rehearse
 from dwd.features.upgrade.api.status import history, upgrade_info, upgrade_status
 from dwd.features.upgrade.core.arguments import parse_spec
 from dwd.features.upgrade.core.preflight import blockers
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
+from dwd.features.upgrade.wiring import node_upgrades
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2, upgrades_pb2_grpc
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
@@ -25,16 +26,12 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        upgrades_pb2_grpc.add_UpgradesServicer_to_server(self, server)
 
     async def CheckUpgrade(self, request: pb.CheckUpgradeRequest, context: Context) -> pb.CheckUpgradeReply:
         require_job(self._context.role_of(peer_of(context)), ROLL)
-        desk = self._context.upgrades
+        desk = node_upgrades(self._context).desk
         order = parse_spec(request.arguments, method=desk.method)
         findings = await desk.findings(order)
         blocking, reply = blockers(findings, order.waived), pb.CheckUpgradeReply()
@@ -52,23 +49,25 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
     async def PauseUpgrade(self, request: pb.PauseUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
         await self._require_say(context)
-        return job_info(self._context, await self._context.upgrades.pause())
+        return job_info(self._context, await node_upgrades(self._context).desk.pause())
 
     async def ResumeUpgrade(self, request: pb.ResumeUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
         await self._require_say(context)
-        return job_info(self._context, await self._context.upgrades.resume(by=str(peer_of(context))))
+        return job_info(self._context, await node_upgrades(self._context).desk.resume(by=str(peer_of(context))))
 
     async def ListMigrations(self, request: pb.ListMigrationsRequest, context: Context) -> pb.ListMigrationsReply:
-        return await list_migrations(self._context.upgrades.migrations, self._context.meta.version(CONTROL_GROUP))
+        return await list_migrations(
+            node_upgrades(self._context).desk.migrations, self._context.meta.version(CONTROL_GROUP)
+        )
 
     async def RehearseMigrations(
         self, request: pb.RehearseMigrationsRequest, context: Context
     ) -> pb.MigrationRehearsal:
-        return await rehearse(self._context.upgrades.migrations)
+        return await rehearse(node_upgrades(self._context).desk.migrations)
 
     async def _require_say(self, context: Context) -> None:
         """Resuming may start a job, and must not be a way around who may finalise."""
-        desk = self._context.upgrades
+        desk = node_upgrades(self._context).desk
         if (row := await desk.job()) is not None:
             kind = row.kind
         else:

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.reader import LEADER_SECONDS
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.api.admin.rpc.status import cluster_status
@@ -15,19 +14,21 @@ from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
 from dwd.base.releases import Release, series_at
 from dwd.base.units import natural
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import Waits, describe_rollback, job_of
 from dwd.features.upgrade.core.status import upgrade_status as standing
 from dwd.features.upgrade.core.values import NodeUpgrade, Upgrade
 from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.wiring import node_upgrades
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 
 A = TypeVar("A")
 
 
-async def upgrade_status(context: AdminContext, number: int) -> pb.UpgradeStatus:
+async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
     """Raises NotFound. The summary is always of the cluster as it is now, whichever upgrade is shown."""
-    book, view = context.upgrades.book, context.meta.view
+    book, view = node_upgrades(context).desk.book, context.meta.view
     nodes = sorted((await cluster_status(context)).nodes, key=lambda one: natural(one.name))
     every, stale = await history(context)
     newest = every[-1] if every else None
@@ -58,9 +59,9 @@ async def upgrade_status(context: AdminContext, number: int) -> pb.UpgradeStatus
     return reply
 
 
-async def history(context: AdminContext) -> tuple[list[Upgrade], bool]:
+async def history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
     """Returns the upgrades, the oldest first, and whether they may be stale."""
-    book = context.upgrades.book
+    book = node_upgrades(context).desk.book
     return await _fresh_or(book.history(), partial(book.known, context.meta.view))
 
 

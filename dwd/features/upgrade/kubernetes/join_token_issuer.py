@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.joins import create_token
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.recording.ports import AuditLog
+from dwd.features.context import FeatureContext
 from dwd.features.upgrade.kubernetes.join_secret import JoinSecret
 from dwd.runtime.worker import Progress
 
@@ -19,7 +19,7 @@ class JoinTokenIssuer:
     name = "kubernetes.usher"
     idle_seconds = 5.0
 
-    def __init__(self, context: AdminContext, lobby: JoinSecret, trail: AuditLog) -> None:
+    def __init__(self, context: FeatureContext, lobby: JoinSecret, trail: AuditLog) -> None:
         self._context = context
         self._lobby = lobby
         self._trail = trail

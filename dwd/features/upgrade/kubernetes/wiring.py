@@ -5,15 +5,16 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+from dwd.features.context import FeatureContext
+from dwd.features.upgrade.kubernetes.config import Kubernetes
+
 if TYPE_CHECKING:
-    from dwd.api.admin.context import AdminContext
     from dwd.features.audit.recording.ports import AuditLog
     from dwd.features.upgrade.ports import Switcher
-    from dwd.node.context import NodeContext
 
 
-def add_token_issuer(node_context: NodeContext, context: AdminContext, trail: AuditLog) -> None:
-    section = node_context.settings.kubernetes
+def add_token_issuer(context: FeatureContext, trail: AuditLog) -> None:
+    section = context.get(Kubernetes)
     if not section.stateful_set:
         return
     from dwd.features.upgrade.kubernetes.api import PodApi
@@ -24,9 +25,9 @@ def add_token_issuer(node_context: NodeContext, context: AdminContext, trail: Au
     context.workers.add(JoinTokenIssuer(context, lobby, trail))
 
 
-def kubernetes_switcher(node_context: NodeContext) -> Switcher:
+def kubernetes_switcher(context: FeatureContext) -> Switcher:
     from dwd.features.upgrade.kubernetes.api import PodApi
     from dwd.features.upgrade.kubernetes.switcher import KubernetesSwitcher
 
-    section = node_context.settings.kubernetes
-    return KubernetesSwitcher(PodApi(section.account_dir, os.environ), section.stateful_set, node_context.clock)
+    section = context.get(Kubernetes)
+    return KubernetesSwitcher(PodApi(section.account_dir, os.environ), section.stateful_set, context.clock)

@@ -56,7 +56,7 @@ class RegionAgent:
         meta: RecordBackend,
         links: Links,
         federation: Callable[[], Federation | None],
-        jobs: Callable[[], JobStore],
+        jobs: JobStore,
         misses: Callable[[int], Awaitable[str]],
         series: Callable[[], Series],
         clock: Clock,
@@ -143,7 +143,7 @@ class RegionAgent:
             return RegionPlan(warnings=(f"its upgrade has begun, and its phase is {phase.value!r}",))
         claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
         try:
-            plan, _ = await self._jobs().plan(ROLL, arguments, force=False)
+            plan, _ = await self._jobs.plan(ROLL, arguments, force=False)
         except DwError as error:
             if error.code != NOTHING_TO_DO:
                 raise
@@ -160,7 +160,7 @@ class RegionAgent:
             return progress
         arguments = _by_name(request.arguments) | {"target": claim.warrant.target}
         claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
-        await self._jobs().start(
+        await self._jobs.start(
             ROLL,
             arguments,
             agreed="",
@@ -196,7 +196,7 @@ class RegionAgent:
 
     async def _progress(self, claim: Claim) -> RegionProgress:
         # Jobs are read first: one that ends between the two reads has left its upgrade behind.
-        live = await self._jobs().page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
+        live = await self._jobs.page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
         upgrade = claims.upgrade_of(claim, await self._upgrades.history())
         return RegionProgress(
             percent=claim.percent,

@@ -1,6 +1,6 @@
 """An artefact is one file that holds a release and its libraries. It is a ZIP archive without compression.
 
-    manifest.json   the release, and the name, size and SHA-256 of each wheel (`dwd.features.upgrade.slots.core.manifest`)
+    manifest.json   the release, and the name, size and SHA-256 of each wheel (`core.manifest`)
     manifest.sig    64 bytes: the Ed25519 signature of the manifest
     wheels/*.whl    the wheel of dwd, and those of its dependencies
 

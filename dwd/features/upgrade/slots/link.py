@@ -1,7 +1,7 @@
 """Which slot a node runs. This lies beside its identity, where the daemon's user may write and the code does not lie.
 
     active          a link to the slot
-    RELEASE.json    the stint of that release (`dwd.features.upgrade.slots.core.activation`); only that of the active one counts
+    RELEASE.json    the activation record (`core.activation`); only that of the active one counts
     lock            flocked by the one who may write: the supervisor, or a command while none runs
 
 Invariants: a stint is durable before the link names its release, so one rename switches both. Only the last part of

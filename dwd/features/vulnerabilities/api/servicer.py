@@ -21,10 +21,6 @@ class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
     def __init__(self, scans: ClusterScans) -> None:
         self._scans = scans
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        advisories_pb2_grpc.add_AdvisoriesServicer_to_server(self, server)
-
     async def GetInventory(self, request: pb.GetInventoryRequest, context: Context) -> pb.Inventory:
         scans = self._scans
         found = (

@@ -7,6 +7,8 @@ try again. It is never answered at a weaker level.
 
 from __future__ import annotations
 
+import dwd.node.features  # noqa: F401 - it registers the guards
+from dwd.api.points import GUARDED_BUCKETS
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.middleware import EFFECTS
@@ -16,7 +18,6 @@ from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.upload_ids import other_home
 from dwd.features.audit.recording.hook.levels import Levels
-from dwd.features.audit.wiring import is_guarded
 from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
 from dwd.features.backup.restore.core.spec import KIND as RESTORE
 from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
@@ -102,3 +103,10 @@ class Triage:
             and not open_seeding(view, federation.own, settings, row.name)
             and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
         )
+
+
+def is_guarded(view: ControlView, bucket: str) -> bool:
+    return any(applies(view, bucket) for applies in _GUARDS)
+
+
+_GUARDS = GUARDED_BUCKETS.all()

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.admin_only import guard_audit_archive
 from dwd.api.admin.rpc.middleware.calls import call_of, describe
 from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.base.errors import PermissionDenied
+from dwd.features.audit.retention.guard import guard_audit_archive
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.rpc.guard import calling

@@ -12,12 +12,12 @@ from dwd.api.admin.events.kinds import KINDS
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.features.alerting.core.typed_matchers import checked_matchers
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.features.audit.api.filters import OWN_ACTIONS, AuditFilters
 from dwd.features.audit.recording.core.queries import Page, Query
 
 ROOT = Path(__file__).parents[4]
-BY_NAME = {rule.name: rule for rule in RULES}
+BY_NAME = {rule.name: rule for rule in all_rules()}
 ODD = AuditEvent(
     at_ms=1, kind=Kind.READ, outcome=Outcome.FAILED, action="s3:OfAnotherRelease", bucket="Capitals", user="bob"
 )

@@ -6,7 +6,7 @@ import hashlib
 import re
 import tomllib
 
-from dwd.api.console.pages.table import PAGES
+from dwd.api.console.pages.table import all_pages
 from dwd.api.console.rendering import HERE
 
 VENDOR = HERE / "static" / "vendor"
@@ -34,8 +34,8 @@ def test_templates_hold_no_inline_code_and_name_no_other_host() -> None:
 
 
 def test_every_page_has_its_files_and_a_macro_for_each_part() -> None:
-    for page in PAGES:
+    for page in all_pages():
         macros = set(re.findall(r"{%-? macro (\w+)\(", (HERE / "templates" / page.template).read_text()))
         assert {"page", *(part.name for part in page.parts)} <= macros, page.path
         assert all((HERE / "static" / name).is_file() for name in page.files)
-    assert len({page.path for page in PAGES}) == len(PAGES)
+    assert len({page.path for page in all_pages()}) == len(all_pages())

@@ -30,7 +30,8 @@ from dwd.api.console.pages.downloads import attachment, download
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api, Fields
-from dwd.api.plugins.access import PREFIX, require_method
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import require_method
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.features.audit import pages
 from dwd.features.backup import pages as backups

@@ -15,7 +15,8 @@ from google.protobuf import descriptor_pool, json_format, message_factory
 from dwd.api.admin import bucket_rules
 from dwd.api.admin.rpc.validation import ValidationServicer
 from dwd.api.admin.services import servicers
-from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.rpc.examples import EXAMPLES
 from dwd.api.rest.rpc.requests import BODY_BYTES_MAX
 from dwd.api.rest.rpc.table import admin_endpoints, admin_tags

@@ -14,7 +14,8 @@ from unittest.mock import Mock
 
 from dwd.api.admin.services import servicers
 from dwd.api.admin.tokens import list_tokens, role_of_bearer
-from dwd.api.plugins.access import PREFIX, require_method
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import require_method
 from dwd.base.ids import parse_job_name
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.run_job import RunbookKind

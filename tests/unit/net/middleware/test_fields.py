@@ -12,7 +12,8 @@ from google.protobuf import descriptor_pool, message_factory
 import dwd.api.admin.services  # noqa: F401 - it loads every service
 from dwd.api.admin.rpc.middleware.calls import describe, effect_of
 from dwd.api.admin.rpc.middleware.fields import AUDITED, audited_fields
-from dwd.api.plugins.access import METHODS, PREFIX
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS
 from dwd.base.formats.audit.events import Outcome, encode_event
 from dwd.base.redaction import SECRET_NAME
 from dwd.base.remarks import kept_remark

@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.settings.declaration import AnySetting, Stored

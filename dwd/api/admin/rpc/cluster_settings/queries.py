@@ -7,9 +7,9 @@ from typing import Any
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, on_nodes
-from dwd.api.admin.settings.catalogue import CATALOGUE
 from dwd.api.admin.settings.names import require_scope, scope_named, scope_words, setting_named, text_words
 from dwd.api.admin.settings.snapshot import read_snapshot
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import stamp_ms
 from dwd.base.policy import tier_name
 from dwd.base.settings.declaration import TIER, AnySetting, Layer, Values

@@ -31,10 +31,6 @@ class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
 
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        settings_pb2_grpc.add_ClusterSettingsServicer_to_server(self, server)
-
     async def ListClusterSettings(
         self, request: pb.ListClusterSettingsRequest, context: Context
     ) -> pb.ListClusterSettingsReply:

@@ -9,7 +9,8 @@ from typing import Any
 from google.protobuf.message import Message
 
 from dwd.api.admin.rpc.middleware.fields import audited_fields
-from dwd.api.plugins.access import EVERYBODY, METHODS, PREFIX
+from dwd.api.plugins.access import EVERYBODY, PREFIX
+from dwd.api.plugins.registry import METHODS
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import serving
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Request

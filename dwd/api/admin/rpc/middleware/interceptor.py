@@ -13,11 +13,12 @@ from contextlib import aclosing, suppress
 from typing import Any
 from urllib.parse import unquote
 
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import message_factory
 from google.protobuf.message import DecodeError, Message
 
 from dwd.api.admin.rpc.middleware import calls
-from dwd.api.plugins.access import METHODS, PREFIX, role_name
+from dwd.api.plugins.access import PREFIX, role_name
+from dwd.api.plugins.registry import METHODS, method_descriptor
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.meta.core.control.rows import Role
 from dwd.net.keys.api_tokens import id_in_header
@@ -131,7 +132,7 @@ async def _describe(request: Request, message: Any, context: Any) -> None:
             async with asyncio.timeout(MESSAGE_SECONDS):
                 message = await context.read()
         if isinstance(message, bytes):
-            method = descriptor_pool.Default().FindMethodByName(PREFIX[1:] + request.action.replace("/", "."))
+            method = method_descriptor(request.action)
             message = message_factory.GetMessageClass(method.input_type).FromString(message)
         if isinstance(message, Message):
             calls.describe(request, message)

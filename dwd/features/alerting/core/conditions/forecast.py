@@ -5,17 +5,14 @@ Source: the line is fitted by least squares, as Prometheus's `predict_linear` do
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from statistics import linear_regression
 
+from dwd.base.trends import SAMPLES_MIN, fall_per_second
 from dwd.base.units import DAY_SECONDS, format_time
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
 from dwd.features.alerting.core.conditions.signal import Signal, Unit
 from dwd.runtime.observability.query import Labels, Span
 
-SAMPLES_MIN = 24
-"""At a step of an hour this is a whole day, so the busy hours alone make no trend."""
 EVERY_SECONDS = 600
 
 
@@ -71,11 +68,3 @@ class Forecast:
     def __str__(self) -> str:
         within, past = Unit.SECONDS.show(self.within_seconds), Unit.SECONDS.show(self.span.seconds)
         return f"{self.signal} will reach 0 within {within}, at the pace of the last {past}"
-
-
-def fall_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:
-    """Returns how fast the values fall, which is negative where they rise. None: there are too few of them."""
-    known = {point * step_seconds: value for point, value in enumerate(values) if value is not None}
-    if len(known) < SAMPLES_MIN:
-        return None
-    return -linear_regression(list(known), list(known.values())).slope

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
-from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome, encode_event
 from dwd.base.units import KIB, MIB
 
 BATCH_BYTES = 256 * KIB
@@ -21,7 +21,6 @@ HELD_BYTES_MAX = 8 * MIB
 BACKLOG_BYTES_MAX = 256 * MIB
 """The first limit is for memory alone, the second for memory and disk."""
 LOST_ACTION = "audit:ActsLost"
-CRASH_ACTION = "audit:ActsMayBeLost"
 
 
 @dataclass(slots=True, kw_only=True, eq=False)

@@ -12,6 +12,7 @@ from dwd.base.ids import Stamp, stamp_ms, stamp_of
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
 
+RESTORE_CONTEXT = b"restore order"
 KIND = "backup.restore"
 ATTEMPT_KIND = "restore.attempt"
 _FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")

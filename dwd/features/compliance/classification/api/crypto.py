@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.crypto_policy import AGE_DAYS_MAX, ALGORITHMS, TLS_VERSION_MIN
 from dwd.features.compliance.classification.crypto import KeyAges, libraries
+from dwd.features.context import FeatureContext
 from dwd.net.http.tls import server_context
 from dwd.net.keys.fips import OpenSsl, failed_answers
 from dwd.pb.admin.v1 import classes_pb2 as pb
 
 
-async def crypto_status(context: AdminContext) -> pb.CryptoStanding:
+async def crypto_status(context: FeatureContext) -> pb.CryptoStanding:
     told = {(one.section, one.key): one.value for one in context.settings()}
     ages = KeyAges(context.meta, context.clock, lambda: context.certificate().life)
     standing = await asyncio.to_thread(_of_process)

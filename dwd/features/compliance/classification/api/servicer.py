@@ -9,7 +9,6 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.plugins.access import ADMINS, denied
 from dwd.base import subjects
 from dwd.base.card_numbers import mask_card_numbers
@@ -29,6 +28,7 @@ from dwd.features.compliance.classification.core.changes import (
 )
 from dwd.features.compliance.classification.disposal.certificates import Certificates
 from dwd.features.compliance.classification.proposals import Proposals
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
 from dwd.net.rpc.guard import peer_of
@@ -45,12 +45,8 @@ DISPOSALS_MAX = 1_000
 class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        classes_pb2_grpc.add_DataClassesServicer_to_server(self, server)
 
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
         classifier, view = self._classifier(), self._context.meta.view

@@ -6,18 +6,20 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
 
-from dwd.api.admin.context import AdminContext
-from dwd.api.admin.settings.catalogue import CATALOGUE
 from dwd.api.admin.settings.changes import Plan, apply_plan
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Busy, Conflict, DwError, NotFound
 from dwd.base.formats.compliance import CheckId, Scope
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.proposal import Proposal, Texts
 from dwd.base.units import first_few
+from dwd.features.backup.wiring import dr_context
 from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, place_of
 from dwd.features.compliance.enforcement.floors import unmet
+from dwd.features.compliance.wiring import compliance_context
+from dwd.features.context import FeatureContext
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.objects.context import fresh_bucket
 from dwd.pb.admin.v1 import compliance_pb2 as pb
@@ -27,7 +29,7 @@ def title_of(scope: Scope) -> str:
     return f"{scope.framework.label} for {place_of(scope)}"
 
 
-async def plan(context: AdminContext, scope: Scope) -> pb.FrameworkPlan:
+async def plan(context: FeatureContext, scope: Scope) -> pb.FrameworkPlan:
     """Changes nothing. Raises NotFound."""
     await _require_bucket(context, scope)
     texts = (await read_snapshot(context)).texts()
@@ -41,13 +43,13 @@ async def plan(context: AdminContext, scope: Scope) -> pb.FrameworkPlan:
     )
 
 
-async def enable(context: AdminContext, scope: Scope, *, by: str, reason: str) -> None:
+async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str) -> None:
     """Raises NotFound, Busy, and Conflict while some node would not enforce it."""
     await _require_bucket(context, scope)
     if not context.meta.has_trail():
         message, hint = "some node runs a daemon that enforces no framework", "`dwctl node list` shows the versions"
         raise Conflict("meta.version_needed", message, hint=hint)
-    await context.compliance.watch.seal()
+    await compliance_context(context).watch.seal()
     reason = reason or f"enable {title_of(scope)}"
     done, _ = await apply_plan(context, partial(_switching_on, scope), by=by, reason=reason)
     if _key(scope) not in done.proposal.edits and context.meta.view.federation():
@@ -56,12 +58,12 @@ async def enable(context: AdminContext, scope: Scope, *, by: str, reason: str) -
         await context.meta.control(again, deadline=context.deadline())
 
 
-async def disable(context: AdminContext, scope: Scope, *, by: str, reason: str) -> None:
+async def disable(context: FeatureContext, scope: Scope, *, by: str, reason: str) -> None:
     """The settings that were raised with it stay as they are. Raises NotFound."""
     await apply_plan(context, partial(_switching_off, scope), by=by, reason=reason or f"disable {title_of(scope)}")
     with suppress(DwError):  # the next round does it otherwise
-        await context.compliance.watch.seal()
-        await context.compliance.assessor.close(scope)
+        await compliance_context(context).watch.seal()
+        await compliance_context(context).assessor.close(scope)
 
 
 def _switching_on(scope: Scope, snapshot: Snapshot) -> Plan:
@@ -84,8 +86,8 @@ def _switching_off(scope: Scope, snapshot: Snapshot) -> Plan:
     return Plan(version=snapshot.version, proposal=Proposal(CATALOGUE, texts, {_key(scope): ""}))
 
 
-async def _missing(context: AdminContext, scope: Scope) -> AsyncIterator[str]:
-    parts, checks = context.compliance, checks_of(scope.framework)
+async def _missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
+    parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so it refuses every request: name a certificate under [tls] in its settings"
     if CheckId.UNIQUE_USER in checks and not parts.register.holders.known():
@@ -102,9 +104,9 @@ async def _missing(context: AdminContext, scope: Scope) -> AsyncIterator[str]:
             yield f"{check} would be {found.state}: {found.why}{'; ' if found.hint else ''}{found.hint}"
 
 
-async def _require_bucket(context: AdminContext, scope: Scope) -> None:
+async def _require_bucket(context: FeatureContext, scope: Scope) -> None:
     if scope.bucket:
-        await fresh_bucket(context.dr.objects, scope.bucket, deadline=context.deadline())
+        await fresh_bucket(dr_context(context).objects, scope.bucket, deadline=context.deadline())
 
 
 def _key(scope: Scope) -> str:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
+from dwd.api.admin.rpc.handlers import Servicers, implementation
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.features.compliance.enforcement.self_test_client import NAME
@@ -22,16 +23,15 @@ _CANARY = Peer(kind=PeerKind.OPERATOR, name=NAME, node_id=None, expires_unix_ms=
 class SelfTestInvoker:
     """Implements `dwd.features.compliance.enforcement.self_test_client.AdminCall`."""
 
-    def __init__(self, middleware: Middleware, servicers: Iterable[object]) -> None:
+    def __init__(self, middleware: Middleware, servicers: Servicers) -> None:
         self._middleware = middleware
-        self._servicers = {type(one).__name__.removesuffix("Servicer"): one for one in servicers}
+        self._servicers = servicers
 
     async def __call__(self, method: str, fields: Mapping[str, object], carry_out: bool) -> None:
-        service, _, name = method.partition("/")
 
         async def behaviour(message: Any) -> None:
             if carry_out:
-                await getattr(self._servicers[service], name)(message, None)
+                await (await implementation(self._servicers, method))(message, None)
 
         call = calls.call_of(Request(door=Interface.GRPC, id=secrets.token_hex(8), tls_version="1.2"), method)
         identify(call, _CANARY, Role.ADMIN)

@@ -8,7 +8,6 @@ from typing import Any, TypeVar
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.filters import bucket_filter
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.base.choices import parse_choice
@@ -20,6 +19,8 @@ from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Ho
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, unassessed
 from dwd.features.compliance.enforcement.core.switches import Switches
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
+from dwd.features.compliance.wiring import compliance_context
+from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.local_admin import person_behind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import compliance_pb2 as pb
@@ -32,12 +33,8 @@ Word = TypeVar("Word", bound=StrEnum)
 class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     """One a node."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serve this from `server`, which has not started yet."""
-        compliance_pb2_grpc.add_ComplianceServicer_to_server(self, server)
 
     async def PlanFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.FrameworkPlan:
         return await frameworks.plan(self._context, _scope(request))
@@ -45,8 +42,10 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
         scope = _scope(request)
         await frameworks.enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
-        await self._context.compliance.sessions.sign_in(str(peer_of(context)))  # one from an earlier time may be kept
-        return _status((await self._context.compliance.assessor.assess(scope, test=True)).standings)
+        await compliance_context(self._context).sessions.sign_in(
+            str(peer_of(context))
+        )  # one from an earlier time may be kept
+        return _status((await compliance_context(self._context).assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
         scope = _scope(request)
@@ -58,53 +57,56 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         found = {
             one: tuple(unassessed(check, one, NOBODY_LOOKED) for check in checks_of(one.framework)) for one in enabled
         }
-        found |= {sheet.scope: sheet.current(now) for sheet in await self._context.compliance.assessor.ledger.sheets()}
+        found |= {
+            sheet.scope: sheet.current(now)
+            for sheet in await compliance_context(self._context).assessor.ledger.sheets()
+        }
         return _status(one for scope in _chosen(found, request) for one in found[scope])
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         if not (scopes := _chosen(await self._enabled(), request)):
             hint = "`dwctl compliance enable` enables one"
             raise NotFound("compliance.not_enabled", "no framework that fits is enabled: nothing to test", hint=hint)
-        sheets = [await self._context.compliance.assessor.assess(scope, test=True) for scope in scopes]
+        sheets = [await compliance_context(self._context).assessor.assess(scope, test=True) for scope in scopes]
         return _status(one for sheet in sheets for one in sheet.standings)
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
-        sessions, who = self._context.compliance.sessions, str(peer_of(context))
+        sessions, who = compliance_context(self._context).sessions, str(peer_of(context))
         await sessions.sign_in(who)
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
         purpose = _word(Purpose, request.purpose, "purpose") if request.purpose else None
-        register = self._context.compliance.register
+        register = compliance_context(self._context).register
         return _holder(request.id, await register.assign(request.id, request.person, purpose, by=self._person(context)))
 
     async def ListKeyHolders(self, request: pb.ListKeyHoldersRequest, context: Context) -> pb.ListKeyHoldersReply:
-        holders = self._context.compliance.register.holders
+        holders = compliance_context(self._context).register.holders
         return pb.ListKeyHoldersReply(keys=[_holder(name, one) async for name, one in holders.each()])
 
     async def AddGrant(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         wish = _wish(request, request.person, _word(Purpose, request.purpose, "purpose"), self._person(context))
-        return self._grant(await self._context.compliance.register.grant(wish, request.seconds))
+        return self._grant(await compliance_context(self._context).register.grant(wish, request.seconds))
 
     async def ListGrants(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._context.compliance.register.grants, bucket_filter(request.bucket))
+        return await self._listed(compliance_context(self._context).register.grants, bucket_filter(request.bucket))
 
     async def RevokeGrant(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await self._context.compliance.register.revoke(request.id))
+        return self._grant(await compliance_context(self._context).register.revoke(request.id))
 
     async def OpenBreakGlass(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         by = self._person(context)
         wish = _wish(request, request.person or by, Purpose.EMERGENCY, by)
-        return self._grant(await self._context.compliance.register.break_glass(wish, request.seconds))
+        return self._grant(await compliance_context(self._context).register.break_glass(wish, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._context.compliance.register.emergencies, bucket_filter(request.bucket))
+        return await self._listed(compliance_context(self._context).register.emergencies, bucket_filter(request.bucket))
 
     async def CloseBreakGlass(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await self._context.compliance.register.close(request.id))
+        return self._grant(await compliance_context(self._context).register.close(request.id))
 
     async def ReviewBreakGlass(self, request: pb.ReviewBreakGlassRequest, context: Context) -> pb.AccessGrant:
-        register, by = self._context.compliance.register, self._person(context)
+        register, by = compliance_context(self._context).register, self._person(context)
         return self._grant(await register.review(request.id, justified=request.justified, note=request.note, by=by))
 
     async def _enabled(self) -> tuple[Scope, ...]:
@@ -116,7 +118,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     def _person(self, context: Context) -> str:
         """A token stands for its holder, or else for its maker. So nobody reviews their own access through one."""
         peer = peer_of(context)
-        if holder := self._context.compliance.register.person(str(peer), peer.name):
+        if holder := compliance_context(self._context).register.person(str(peer), peer.name):
             return holder.person
         return person_behind(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
 

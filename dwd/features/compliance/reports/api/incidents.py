@@ -8,15 +8,16 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import visible
 from dwd.base.work import collect
 from dwd.features.alerting.engine.core.events import subjects_of, summary
 from dwd.features.alerting.engine.core.values import Alert
+from dwd.features.alerting.wiring import alert_service
 from dwd.features.compliance.reports.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTERS_MAX, Change, Incident
 from dwd.features.compliance.reports.incidents import Incidents
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import incidents_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2_grpc
@@ -30,18 +31,14 @@ _SEVERITY_OF_ALERTS = {"INFO": "low", "WARNING": "medium", "CRITICAL": "high"}
 class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._incidents = Incidents(context.meta, context.clock)
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        incidents_pb2_grpc.add_IncidentsServicer_to_server(self, server)
 
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
         if alerts := await self._alerts(request.alerts):
-            told = visible(summary(alerts[0], self._context.alerts.scene().rules).replace("\n", " "))
+            told = visible(summary(alerts[0], alert_service(self._context).scene().rules).replace("\n", " "))
             title = title or told[:TITLE_CHARACTERS_MAX]
             severity = severity or _SEVERITY_OF_ALERTS[max(one.severity for one in alerts).name]
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
@@ -84,8 +81,8 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
             raise InvalidArgument("incident.subjects", f"an incident has at most {SUBJECTS_MAX} alerts", hint=hint)
         if not names:
             return []
-        look = await self._context.alerts.look()
-        return [await self._context.alerts.find(look, name) for name in names]
+        look = await alert_service(self._context).look()
+        return [await alert_service(self._context).find(look, name) for name in names]
 
 
 def _message(incident: Incident) -> pb.IncidentInfo:

@@ -8,10 +8,11 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import MIB
 from dwd.features.compliance.reports.core.reviews import Entry, Review, Stage
+from dwd.features.compliance.reports.wiring import reviews_of
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import reviews_pb2 as pb
 from dwd.pb.admin.v1 import reviews_pb2_grpc
@@ -23,12 +24,8 @@ PAGE_MAX = 1_000
 class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
     """Each node has one."""
 
-    def __init__(self, context: AdminContext) -> None:
-        self._reviews = context.reviews
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        reviews_pb2_grpc.add_AccessReviewsServicer_to_server(self, server)
+    def __init__(self, context: FeatureContext) -> None:
+        self._reviews = reviews_of(context)
 
     async def ListAccess(self, request: pb.ListAccessRequest, context: Context) -> pb.AccessList:
         name = request.review or next((one.id for one in await self._reviews.history() if one.stage is Stage.OPEN), "")

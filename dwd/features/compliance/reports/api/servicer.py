@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.choices import parse_choice
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.formats.compliance import Framework, Scope
@@ -18,6 +17,7 @@ from dwd.base.formats.signed_reports import FORMS
 from dwd.features.compliance.reports.builder import reports
 from dwd.features.compliance.reports.builder.evidence import package
 from dwd.features.compliance.reports.core.report import Origin, period_of
+from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.names import BUCKET_NAME
 from dwd.pb.admin.v1 import attestation_pb2 as pb
@@ -31,14 +31,10 @@ PACKAGES_MAX = 2
 class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
     """Each node has one. It makes one report at a time."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._reporting = asyncio.Lock()
         self._packages = 0
-
-    def register(self, server: grpc.aio.Server) -> None:
-        """Serves this from `server`, which has not started yet."""
-        attestation_pb2_grpc.add_AttestationServicer_to_server(self, server)
 
     async def ListControls(self, request: pb.ListControlsRequest, context: Context) -> pb.ListControlsReply:
         reply = pb.ListControlsReply()

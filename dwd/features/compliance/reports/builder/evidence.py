@@ -8,28 +8,29 @@ from contextlib import aclosing
 from dataclasses import asdict
 from functools import partial
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.evidence_packages import TRAIL
 from dwd.base.formats.signed_reports import FORMS
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import export
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.reports.builder import reports
 from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.report import NOTICE, Origin, Period
 from dwd.features.compliance.reports.library import library
 from dwd.features.compliance.reports.package_writer import Member, member_of, packed
+from dwd.features.context import FeatureContext
 
 
 async def package(
-    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
+    context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
     """Yields the zip file. A source that fails ends the stream, so a package is whole or has no seal.
 
     `reporting` is held while a report is made, and not while the client takes it.
     """
-    reader, books = context.custody.history.reader, await asyncio.to_thread(library)
+    reader, books = retention_context(context).history.reader, await asyncio.to_thread(library)
     heading = {
         "notice": NOTICE,
         "origin": asdict(origin),
@@ -48,7 +49,7 @@ async def package(
 
 
 async def _members(
-    context: AdminContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
+    context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
     yield Member(name=TRAIL, content=partial(_trail, context, period))
     for name, source in SOURCES.items():
@@ -62,9 +63,9 @@ async def _members(
             yield member_of(f"reports/{framework}.{form}", content)
 
 
-async def _trail(context: AdminContext, period: Period) -> AsyncGenerator[bytes, None]:
+async def _trail(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
     query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
-    async with aclosing(export(context.custody.history, query)) as pieces:
+    async with aclosing(export(retention_context(context).history, query)) as pieces:
         async for piece in pieces:
             if piece.stale:
                 message = "the audit trail has no quorum, so the package could lack records of its period"

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Corrupt, DeadlineExceeded, Unavailable
 from dwd.base.formats.audit.events import Kind
 from dwd.base.formats.audit.records import Record
@@ -17,6 +16,7 @@ from dwd.base.formats.signed_reports import with_awaited_signature
 from dwd.base.reports.bodies import body_of
 from dwd.base.units import first_few, format_time
 from dwd.features.audit.recording.core.queries import Query
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.switches import place_of
 from dwd.features.compliance.reports.builder.sources import SOURCES
@@ -25,6 +25,7 @@ from dwd.features.compliance.reports.core.controls import Evidence
 from dwd.features.compliance.reports.core.forms import sheet_of
 from dwd.features.compliance.reports.core.report import Assessment, Origin, Period, Report, Sample
 from dwd.features.compliance.reports.library import library
+from dwd.features.context import FeatureContext
 
 SAMPLES = 3
 SAMPLE_CHARACTERS_MAX = 300
@@ -32,7 +33,7 @@ SEARCH_SECONDS = 5.0
 """The search for the samples of one kind may take so long. A rare kind could otherwise read years of the trail."""
 
 
-async def assess(context: AdminContext, scope: Scope) -> Assessment:
+async def assess(context: FeatureContext, scope: Scope) -> Assessment:
     """Returns how the controls stand now."""
     ledger = CheckStore(meta=context.meta, clock=context.clock)
     enabled = [sheet.scope.bucket for sheet in await ledger.sheets(f"{scope.framework}/")]
@@ -40,7 +41,7 @@ async def assess(context: AdminContext, scope: Scope) -> Assessment:
     return assessment_of(books, scope.framework, _scope_words(scope, enabled), await ledger.standings(scope))
 
 
-async def report(context: AdminContext, scope: Scope, period: Period, origin: Origin) -> Report:
+async def report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
     """Returns how the controls fared. Samples that cannot be had are named as such."""
     now, ledger = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _enabled_late(ledger, scope, period)):
@@ -50,9 +51,9 @@ async def report(context: AdminContext, scope: Scope, period: Period, origin: Or
     return await asyncio.to_thread(report_of, now, history, samples, period=period, origin=origin)
 
 
-async def signed_file(context: AdminContext, made: Report, form: str) -> bytes:
+async def signed_file(context: FeatureContext, made: Report, form: str) -> bytes:
     """Takes one of `dwd.base.formats.signed_reports.FORMS`. Raises Unavailable while the trail's key cannot be had."""
-    reader = context.custody.history.reader
+    reader = retention_context(context).history.reader
     signer = (await reader.public_key()).hex()
     body = await asyncio.to_thread(lambda: body_of(made, sheet_of(made, signer), form, signer))
     return await with_awaited_signature(body, form, reader.sign)
@@ -76,7 +77,7 @@ async def _enabled_late(ledger: CheckStore, scope: Scope, period: Period) -> lis
     return [f"{place_of(one)} (from {format_time(at)})" for one, at in since.items() if at > period.from_unix_ms]
 
 
-async def _samples(context: AdminContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
+async def _samples(context: FeatureContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
     evidence, found = library().evidence[name], list[Sample]()
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
@@ -97,10 +98,10 @@ def _query(evidence: Evidence, scope: Scope, period: Period) -> Query:
     return Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms, newest_first=True, **fields)
 
 
-async def _search_trail(context: AdminContext, query: Query, found: list[Sample]) -> None:
+async def _search_trail(context: FeatureContext, query: Query, found: list[Sample]) -> None:
     cursor = 0
     while len(found) < SAMPLES:
-        page = await context.custody.history.query(query, cursor=cursor, limit=SAMPLES - len(found))
+        page = await retention_context(context).history.query(query, cursor=cursor, limit=SAMPLES - len(found))
         found += map(_sample, page.records)
         if not (cursor := page.cursor):
             return

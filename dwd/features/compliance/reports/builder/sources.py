@@ -11,12 +11,12 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import counted
+from dwd.features.backup.wiring import dr_context
 from dwd.features.compliance.classification.disposal.certificates import Certificates
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.reports.core.incidents import CLOSED
@@ -24,29 +24,32 @@ from dwd.features.compliance.reports.core.report import Period, Sample
 from dwd.features.compliance.reports.core.reviews import Stage
 from dwd.features.compliance.reports.incidents import Incidents
 from dwd.features.compliance.reports.package_writer import Member, member_of
+from dwd.features.compliance.reports.wiring import reviews_of
+from dwd.features.context import FeatureContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.core.spec import SCENARIO_INFO
 from dwd.features.slo.months import MonthlyReports
+from dwd.features.vulnerabilities.wiring import cluster_scans
 
-Source = Callable[[AdminContext, Period, str], AsyncIterator[Member]]
+Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
 """Yields the files of a period. It is given the path of their file or folder."""
 
 
-async def _self_tests(context: AdminContext, _: Period, path: str) -> AsyncIterator[Member]:
+async def _self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
     now_ms, sheets = context.clock.unix_ms(), await CheckStore(meta=context.meta, clock=context.clock).sheets()
     standings = [one for sheet in sheets for one in sheet.current(now_ms)]
     samples = (Sample(unix_ms=one.tested_ms, text=f"{one.check}: {one.proof}") for one in standings if one.proof)
     yield _document(path, partial(_given, {"standings": standings}), *samples)
 
 
-async def _check_history(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _check_history(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     ledger = CheckStore(meta=context.meta, clock=context.clock)
     for framework in Framework:
         spans = partial(ledger.spans, Scope(framework=framework), from_ms=period.from_unix_ms, to_ms=period.to_unix_ms)
         yield _document(f"{path}{framework}.json", spans, Sample(unix_ms=0, text="see the exceptions and the gaps"))
 
 
-async def _settings(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _settings(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     snapshot = await read_snapshot(context)
     rows = [(at, row) for row in reversed(snapshot.changes) if period.touches(at := stamp_ms(row.changed), at)]
     changes = [{**asdict(row), "changed": at} for at, row in rows]
@@ -55,17 +58,17 @@ async def _settings(context: AdminContext, period: Period, path: str) -> AsyncIt
     yield _document(path, partial(_given, document), *samples)
 
 
-async def _sbom(context: AdminContext, _: Period, path: str) -> AsyncIterator[Member]:
+async def _sbom(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
     yield _supplied(context, path, Sample(unix_ms=0, text="it is made with each package"))
 
 
-async def _scan(context: AdminContext, _: Period, path: str) -> AsyncIterator[Member]:
-    scans = await context.advisories.last_scans()
+async def _scan(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
+    scans = await cluster_scans(context).last_scans()
     samples = (Sample(unix_ms=one.scanned_unix_ms, text=f"{one.node}: {one.verdict.name.lower()}") for one in scans)
     yield _supplied(context, path, *samples)
 
 
-async def _availability(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _availability(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     months = MonthlyReports(context.meta, context.clock)
     for month in await months.names():
         report, _ = await months.stored(month)
@@ -74,20 +77,20 @@ async def _availability(context: AdminContext, period: Period, path: str) -> Asy
             yield _document(f"{path}{month}.json", partial(_given, report), sample)
 
 
-async def _drills(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _drills(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     for scenario in SCENARIO_INFO:
-        for report in await Archive(context.dr).history(scenario):
+        for report in await Archive(dr_context(context)).history(scenario):
             if period.touches(report.began_unix_ms, max(report.began_unix_ms, report.ended_unix_ms)):
                 sample = Sample(unix_ms=report.began_unix_ms, text=f"{report.job} {scenario}: {report.result}")
                 yield _document(f"{path}{report.job}.json", partial(_given, report), sample)
 
 
-async def _reviews(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _reviews(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     async def whole(name: str) -> object:
-        review, entries = await context.reviews.show(name)
+        review, entries = await reviews_of(context).show(name)
         return {"review": review, "entries": entries}
 
-    for one in await context.reviews.history():
+    for one in await reviews_of(context).history():
         if period.touches(one.opened_unix_ms, period.to_unix_ms if one.stage is Stage.OPEN else one.ended_unix_ms):
             text = f"{one.id} of {counted(one.holders, 'holder')} by {one.by}: {one.stage}"
             yield _document(
@@ -95,7 +98,7 @@ async def _reviews(context: AdminContext, period: Period, path: str) -> AsyncIte
             )
 
 
-async def _incidents(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _incidents(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     incidents = Incidents(context.meta, context.clock)
 
     async def whole(name: str) -> object:
@@ -108,7 +111,7 @@ async def _incidents(context: AdminContext, period: Period, path: str) -> AsyncI
             yield _document(f"{path}{one.id}.json", partial(whole, one.id), sample)
 
 
-async def _disposals(context: AdminContext, period: Period, path: str) -> AsyncIterator[Member]:
+async def _disposals(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     async for one in Certificates(context.meta, context.clock).each():
         if period.touches(one.issued_unix_ms, one.issued_unix_ms):
             sample = Sample(unix_ms=one.issued_unix_ms, text=f"the certificate of {one.job}")
@@ -122,9 +125,9 @@ def _document(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sampl
     return Member(name=name, content=content, samples=samples)
 
 
-def _supplied(context: AdminContext, path: str, *samples: Sample) -> Member:
+def _supplied(context: FeatureContext, path: str, *samples: Sample) -> Member:
     async def content() -> AsyncGenerator[bytes, None]:
-        yield (await context.advisories.evidence())[path.rpartition("/")[2]]
+        yield (await cluster_scans(context).evidence())[path.rpartition("/")[2]]
 
     return Member(name=path, content=content, samples=samples)
 

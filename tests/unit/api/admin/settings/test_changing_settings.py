@@ -19,7 +19,7 @@ from dwd.api.admin.rpc.healing import HealingServicer
 from dwd.api.admin.rpc.layouts import LayoutsServicer
 from dwd.api.admin.rpc.lifecycle import LifecycleServicer
 from dwd.api.admin.rpc.profiles import ProfilesServicer
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import Level, Setting

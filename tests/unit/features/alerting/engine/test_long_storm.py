@@ -10,12 +10,12 @@ from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.engine.core import outbox, rounds
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
 from dwd.features.alerting.engine.core.incidents import AlertContext
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.runtime.clock import SystemRng
 
 
 def test_long_storm_pages_hourly_and_every_page_is_resolved() -> None:
-    rules, pager = {one.name: one for one in RULES}, Channel(name="pager", kind=Kind.PAGERDUTY)
+    rules, pager = {one.name: one for one in all_rules()}, Channel(name="pager", kind=Kind.PAGERDUTY)
     scene, ledger = AlertContext(cluster="lab", cluster_id="0" * 32, rules=rules, channels=(pager,)), EngineState()
     last_actions: dict[str, Action] = {}
     told: set[str] = set()

@@ -16,12 +16,12 @@ from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.evaluator import PAUSE_SECONDS, SETTLE_SECONDS, Evaluator
 from dwd.features.alerting.rules.signals import DAY, HOUR, MEMBER_DOWN, WEEK
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.runtime.observability.query import NOW, Answer, Query, Span
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.memory_history import MemoryHistory
 
-RULE = {rule.name: rule for rule in RULES}
+RULE = {rule.name: rule for rule in all_rules()}
 N2 = (("node", "n2"),)
 DEVICE = (("device", "d1"), ("node", "n2"))
 HOLDS, CLEAR, UNKNOWN = ConditionState.HOLDS, ConditionState.CLEAR, ConditionState.UNKNOWN
@@ -213,7 +213,7 @@ async def test_anomaly_says_what_was_expected_what_was_seen_and_how_unusual_it_i
 async def test_slow_conditions_are_judged_seldom_and_the_others_share_a_call(watched: Watched) -> None:
     judged: list[str] = []
     for _ in range(60):
-        judged += (one.rule.name for one in await watched.evaluator.evaluate(RULES))
+        judged += (one.rule.name for one in await watched.evaluator.evaluate(all_rules()))
         watched.clock.advance(2)
     assert (judged.count("NodeDown"), judged.count("DeviceFullSoon"), judged.count("TrafficUnusual")) == (30, 1, 1)
     assert sum(span == NOW for _, span in watched.history.asked) == 30
@@ -236,10 +236,10 @@ class Refusing(MemoryHistory):
         return await super().ask(queries, span, deadline)
 
 
-@pytest.mark.parametrize(("refused", "unknown"), [(NOW, len(RULES)), (replace(NOW, seconds=DAY), 3)])
+@pytest.mark.parametrize(("refused", "unknown"), [(NOW, len(all_rules())), (replace(NOW, seconds=DAY), 3)])
 async def test_rules_are_not_judged_when_the_history_refuses_their_queries(refused: Span, unknown: int) -> None:
     clock = ManualClock()
     history = Refusing(clock)
     history.refused = refused
-    judged = await Evaluator(history, clock).evaluate(RULES)
+    judged = await Evaluator(history, clock).evaluate(all_rules())
     assert [one.verdict(N2) for one in judged if one.unjudged == "it is too large"] == [UNKNOWN] * unknown

@@ -8,12 +8,12 @@ from pathlib import Path
 from string import Formatter
 
 from dwd.features.alerting.core.rule import Rule
-from dwd.features.alerting.rules.table import RULES
+from dwd.features.alerting.rules.table import all_rules
 from dwd.features.metrics.catalogue import declared, reads
 from tools import command_lines, metrics
 
 ROOT = Path(__file__).parents[5]
-RULE = {rule.name: rule for rule in RULES}
+RULE = {rule.name: rule for rule in all_rules()}
 PROOFS = (
     "tests/integration/test_alert_rules.py",
     "tests/unit/features/alerting/rules/test_causes.py",
@@ -43,12 +43,12 @@ def faults(rule: Rule) -> Iterator[str]:
 
 def test_rules_name_only_metrics_labels_rules_and_pages_that_exist() -> None:
     metrics.declared()
-    assert len(RULE) == len(RULES) >= 40
-    assert [f"{rule.name}: {fault}" for rule in RULES for fault in faults(rule)] == []
+    assert len(RULE) == len(all_rules()) >= 40
+    assert [f"{rule.name}: {fault}" for rule in all_rules() for fault in faults(rule)] == []
 
 
 def test_every_command_parses_when_its_labels_are_filled_in() -> None:
-    for rule in RULES:
+    for rule in all_rules():
         command = rule.command_of(tuple((name, SAMPLES.get(name, "x1")) for name in rule.condition.labels))
         page = f"{rule.meaning} {rule.diagnosis} {rule.mitigation}\n\n```console\n$ {command}\n```\n"
         assert [line.text for line in command_lines.lines_in(page) if line.whole] == [command]

@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import OutcomeUnknown, Unavailable
-from dwd.base.formats.audit.events import AuditEvent, encode_event
+from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, encode_event
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.features.audit.recording import recorder as limits
 from dwd.features.audit.recording.core import backlog
-from dwd.features.audit.recording.core.backlog import CRASH_ACTION, LOST_ACTION
+from dwd.features.audit.recording.core.backlog import LOST_ACTION
 from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.core.audit.chunks import unpack_records

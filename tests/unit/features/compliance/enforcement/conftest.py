@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.context import OPERATOR
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import REFUSAL, Check, CheckId, Framework, Scope
 from dwd.base.ids import NodeId

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.api.admin.settings.catalogue import CATALOGUE
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.settings.proposal import Proposal
 from dwd.features.compliance.enforcement.floors import require_compliant

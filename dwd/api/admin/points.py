@@ -1,0 +1,36 @@
+"""Where features extend the admin API. Each function takes the node's context first, unless its type says otherwise."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from dwd.api.plugins.feature import ExtensionPoint
+
+if TYPE_CHECKING:
+    from dwd.api.admin.context import AdminContext
+    from dwd.api.admin.why.explanation import Explanation, Reason
+    from dwd.api.admin.why.snapshot import ClusterSnapshot
+    from dwd.base.settings.proposal import Proposal
+    from dwd.meta.view import ControlView
+
+    Explainer = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | None]]
+
+NODE_STATUS: ExtensionPoint[Callable[[AdminContext, Any], None]] = ExtensionPoint()
+"""Each adds to this node's NodeStatusReply."""
+CLUSTER_STATUS: ExtensionPoint[Callable[[AdminContext, Any], Awaitable[None]]] = ExtensionPoint()
+"""Each adds to the ClusterStatusReply, which holds the answers of the nodes."""
+EXPLAINERS: ExtensionPoint[Mapping[str, Explainer]] = ExtensionPoint()
+"""The kinds of things that `dwctl why` explains. A function returns None for a name that it does not know."""
+CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = ExtensionPoint()
+"""Each adds to `dwctl why cluster`."""
+SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()
+"""Each raises to refuse a change of cluster settings."""
+NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
+"""Each returns whether a rollback of settings has to leave this key alone."""
+REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
+"""Each raises if the remote of this name is still in use."""
+KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = ExtensionPoint()
+"""Each says what stays readable after an encryption key is disabled."""
+SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
+"""Each returns whether only the cluster itself writes to this bucket."""

@@ -1,0 +1,60 @@
+"""Serves the registered services over gRPC. A servicer is loaded by the first call that is admitted to it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any
+
+import grpc
+from google.protobuf import message_factory
+
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, method_descriptor
+
+Servicers = Callable[[str], Awaitable[Any]]
+"""Returns the servicer of a service such as "Jobs". Raises Unavailable."""
+
+
+async def implementation(servicers: Servicers, method: str) -> Any:
+    """Returns the bound method that serves a call such as "Jobs/StartJob"."""
+    service, _, name = method.partition("/")
+    return getattr(await servicers(service), name)
+
+
+class AdminHandlers(grpc.GenericRpcHandler):
+    """Finds the handler for each method of the admin API."""
+
+    def __init__(self, servicers: Servicers) -> None:
+        self._servicers = servicers
+
+    def register(self, server: grpc.aio.Server) -> None:
+        server.add_generic_rpc_handlers((self,))
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
+        if handler_call_details.method not in METHODS:
+            return None
+        method = handler_call_details.method.removeprefix(PREFIX)
+        described = method_descriptor(method)
+
+        async def reply(request: Any, context: Any) -> Any:
+            return await (await implementation(self._servicers, method))(request, context)
+
+        async def replies(request: Any, context: Any) -> AsyncGenerator[Any, None]:
+            async with aclosing((await implementation(self._servicers, method))(request, context)) as source:
+                async for one in source:
+                    yield one
+
+        return _HANDLERS[described.client_streaming, described.server_streaming](
+            replies if described.server_streaming else reply,
+            message_factory.GetMessageClass(described.input_type).FromString,
+            message_factory.GetMessageClass(described.output_type).SerializeToString,
+        )
+
+
+_HANDLERS: dict[tuple[bool, bool], Callable[..., grpc.RpcMethodHandler[Any, Any]]] = {
+    (False, False): grpc.unary_unary_rpc_method_handler,
+    (False, True): grpc.unary_stream_rpc_method_handler,
+    (True, False): grpc.stream_unary_rpc_method_handler,
+    (True, True): grpc.stream_stream_rpc_method_handler,
+}

@@ -1,0 +1,124 @@
+"""What a feature declares. A declaration is plain data, so tools read it without a running node.
+
+Code is named by reference (`dwd.runtime.lazy`), and is imported when it is first used. A `build` or `start`
+reference names a callable that takes the node's `FeatureContext`. It may be async, and runs once on each node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Generic, TypeVar
+
+from dwd.api.plugins.access import Access
+from dwd.base.settings.declaration import AnySetting
+from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.state import Part
+from dwd.runtime import lazy
+from dwd.runtime.pacing import PACE_DEFAULT
+
+T = TypeVar("T")
+Condition = Callable[[Any], bool]
+"""Takes the node's context, and returns from memory whether something is in use."""
+
+
+def always(_context: object) -> bool:
+    return True
+
+
+def has_records(*kinds: str) -> Condition:
+    """Returns the condition that the control group holds a record of one of these kinds."""
+    return lambda context: any(map(context.meta.view.has_records, kinds))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Service:
+    """A service of the admin API. It is served over gRPC and REST, and to the console and to runbooks."""
+
+    name: str
+    proto: str
+    """The file in proto/dwd/admin/v1 that defines it, without the extension."""
+    build: str
+    access: Mapping[str, Access]
+    """Who may call each method. Nobody may call one that is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class JobSpec:
+    """A kind of job, and the roles that may start, pause, resume and cancel it."""
+
+    name: str
+    roles: frozenset[Role]
+    build: str
+    """Returns job kinds, among them this one."""
+    endless: bool = False
+    """Its jobs mostly wait, so they do not count against a node's limit of running jobs."""
+    costly_plan: bool = False
+    """Only the roles that may start it may plan it."""
+    starts: Mapping[str, str] = field(default_factory=dict)
+    """Arguments that make it start another kind of job. The caller needs the right to that kind too."""
+    check_start: str = ""
+    """Names an async function of the context and the role, which raises to refuse a start."""
+    check_change: str = ""
+    """Names the same for pausing, resuming and cancelling. It also takes the job's row."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkerSpec:
+    """A background worker. It is listed as idle until `when` first holds, and runs from then on.
+
+    It runs only while the node listens and has a copy of the control group.
+    """
+
+    name: str
+    build: str
+    """Returns workers, among them this one."""
+    when: Condition = always
+    pace: float = PACE_DEFAULT
+    wakes_on: frozenset[Part] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Extension:
+    """One contribution to an extension point."""
+
+    point: ExtensionPoint[Any]
+    reference: str
+    when: Condition
+
+
+class ExtensionPoint(Generic[T]):
+    """A list of T that features add to, such as console pages or alert rules. It has the order of the features."""
+
+    def __init__(self) -> None:
+        self.registered: list[Extension] = []
+
+    def add(self, reference: str, *, when: Condition = always) -> Extension:
+        """Returns an entry for `Feature.extensions`."""
+        return Extension(self, reference, when)
+
+    async def in_use(self, context: object) -> list[T]:
+        """Loads the contributions whose condition holds. Raises Unavailable."""
+        return [await lazy.load(one.reference) for one in self.registered if one.when(context)]
+
+    def all(self) -> list[T]:
+        """Loads every contribution, on the calling thread. Raises Unavailable."""
+        return [lazy.load_now(one.reference) for one in self.registered]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Feature:
+    """Everything that one folder of `dwd.features` adds to a node."""
+
+    name: str
+    needs: tuple[str, ...] = ()
+    """The features that it uses. They start before it, and stop after it."""
+    services: tuple[Service, ...] = ()
+    jobs: tuple[JobSpec, ...] = ()
+    workers: tuple[WorkerSpec, ...] = ()
+    settings: tuple[AnySetting, ...] = ()
+    admin_only: tuple[str, ...] = ()
+    """Only admins change the settings, and pause the workers, whose names begin so."""
+    extensions: tuple[Extension, ...] = ()
+    start: str = ""
+    """Runs before the node listens. It installs what has to apply from the first request on."""

@@ -1,0 +1,70 @@
+"""The declarations of all features, by name. `dwd.node.features` registers them, once in each process.
+
+Invariant: a method that is not registered is refused, and a kind of job that is not registered is only for admins.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from dwd.api.plugins.access import ADMINS, PREFIX, Access, denied
+from dwd.api.plugins.feature import Feature, JobSpec, Service
+from dwd.base.errors import InvariantViolation
+from dwd.base.settings.declaration import AnySetting
+from dwd.meta.core.control.rows import Role
+from dwd.runtime import lazy
+
+REGISTERED: dict[str, Feature] = {}
+SERVICES: dict[str, Service] = {}
+METHODS: dict[str, Access] = {}
+"""The keys are the paths that gRPC uses."""
+JOBS: dict[str, JobSpec] = {}
+CATALOGUE: dict[str, AnySetting] = {}
+"""The cluster settings, sorted by name."""
+
+
+def register(*features: Feature) -> None:
+    """Raises InvariantViolation if a name is taken, or if a feature comes before one that it needs."""
+    for feature in features:
+        if missing := set(feature.needs) - REGISTERED.keys():
+            raise InvariantViolation(f"the feature {feature.name} must come after {', '.join(sorted(missing))}")
+        _add(REGISTERED, (feature,))
+        _add(SERVICES, feature.services)
+        _add(JOBS, feature.jobs)
+        _add(CATALOGUE, feature.settings)
+        for service in feature.services:
+            METHODS.update((f"{PREFIX}{service.name}/{method}", one) for method, one in service.access.items())
+        for extension in feature.extensions:
+            extension.point.registered.append(extension)
+    for name in sorted(CATALOGUE):
+        CATALOGUE[name] = CATALOGUE.pop(name)
+
+
+def service_descriptor(name: str) -> Any:
+    """Returns the protobuf descriptor of a service such as "Jobs". Raises KeyError, Unavailable."""
+    return lazy.load_now(f"dwd.pb.admin.v1.{SERVICES[name].proto}_pb2:DESCRIPTOR").services_by_name[name]
+
+
+def method_descriptor(method: str) -> Any:
+    """Does the same for a method such as "Jobs/StartJob"."""
+    service, _, name = method.partition("/")
+    return service_descriptor(service).methods_by_name[name]
+
+
+def require_method(role: Role, method: str) -> None:
+    """Raises PermissionDenied when an operator of this role may not call the method, which some operators may."""
+    roles = METHODS[method].roles
+    if role not in roles:
+        raise denied(role, f"may not call {method.rpartition('/')[2]}", roles)
+
+
+def job_roles(kind: str) -> frozenset[Role]:
+    """Returns who may start, pause, resume and cancel jobs of this kind."""
+    return JOBS[kind].roles if kind in JOBS else ADMINS
+
+
+def _add(table: dict[str, Any], declared: Iterable[Any]) -> None:
+    for one in declared:
+        if table.setdefault(one.name, one) is not one:
+            raise InvariantViolation(f"{one.name} is declared twice")

@@ -1,0 +1,64 @@
+"""Evaluates alert rules, and notifies people through their channels."""
+
+from __future__ import annotations
+
+from dwd.api.admin.points import CLUSTER_STATUS, EXPLAINERS
+from dwd.api.plugins.access import (
+    ADMIN,
+    OPERATE,
+    READ,
+    STATUS,
+    STATUS_OR_NODE,
+)
+from dwd.api.plugins.feature import Feature, Service
+from dwd.api.points import CONSOLE_PAGES
+from dwd.features.alerting.points import ALERT_RULES
+
+FEATURE = Feature(
+    name="alerting",
+    needs=("metrics",),
+    start="dwd.features.alerting.wiring:start",
+    services=(
+        Service(
+            name="AlertChannels",
+            proto="alert_channels",
+            build="dwd.features.alerting.api.channels:AlertChannelsServicer",
+            access={
+                "AddAlertChannel": ADMIN,
+                "ListAlertChannels": READ,
+                "GetAlertChannel": READ,
+                "RemoveAlertChannel": ADMIN,
+                "TestAlertChannels": OPERATE,
+            },
+        ),
+        Service(
+            name="Alerts",
+            proto="alerts",
+            build="dwd.features.alerting.api.servicer:AlertsServicer",
+            access={
+                "ListAlerts": STATUS,
+                "GetAlert": STATUS,
+                "AcknowledgeAlerts": OPERATE,
+                "ResolveAlerts": OPERATE,
+                "ListAlertHistory": STATUS,
+                "ListSilences": STATUS,
+                "AddSilence": OPERATE,
+                "EndSilence": OPERATE,
+                "ListAlertRules": STATUS_OR_NODE,
+                "TuneAlertRule": OPERATE,
+                "ListEscalations": STATUS,
+                "SetEscalation": OPERATE,
+                "RemoveEscalation": OPERATE,
+                "ListDeliveries": STATUS,
+                "RetryDeliveries": OPERATE,
+                "DropDeliveries": OPERATE,
+            },
+        ),
+    ),
+    extensions=(
+        ALERT_RULES.add("dwd.features.alerting.rules.table:BUILT_IN"),
+        CLUSTER_STATUS.add("dwd.features.alerting.api.queries:add_status"),
+        EXPLAINERS.add("dwd.features.alerting.why:FINDERS"),
+        CONSOLE_PAGES.add("dwd.features.alerting.pages:PAGES"),
+    ),
+)

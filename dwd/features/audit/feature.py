@@ -1,0 +1,62 @@
+"""Records requests in a tamper-evident log, archives the log, and exports it to a SIEM."""
+
+from __future__ import annotations
+
+from dwd.api.admin.points import NODE_STATUS, SETTINGS_CHECKS, SYSTEM_BUCKETS
+from dwd.api.plugins.access import (
+    ADMIN,
+    AUDIT,
+    OPERATE,
+    READ,
+    STATUS,
+)
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.audit.recording.hook.levels import OBJECTS
+from dwd.features.audit.recording.quota import QUOTA
+from dwd.features.audit.retention.settings import SETTINGS
+
+FEATURE = Feature(
+    name="audit",
+    needs=("alerting",),
+    start="dwd.features.audit.wiring:start",
+    services=(
+        Service(
+            name="Audit",
+            proto="audit",
+            build="dwd.features.audit.api.servicer:AuditServicer",
+            access={
+                "QueryAudit": AUDIT,
+                "FollowAudit": AUDIT,
+                "ExportAudit": AUDIT,
+                "ProveRecord": AUDIT,
+                "ReadAnchors": AUDIT,
+                "GetAuditStatus": STATUS,
+                "SealAudit": ADMIN,
+                "HoldAudit": ADMIN,
+                "RotateAuditKey": ADMIN,
+                "RestartAudit": ADMIN,
+                "AddAnchor": ADMIN,
+                "RemoveAnchor": ADMIN,
+            },
+        ),
+        Service(
+            name="Siem",
+            proto="siem",
+            build="dwd.features.audit.api.siem:SiemServicer",
+            access={"AddSink": ADMIN, "ListSinks": READ, "RemoveSink": ADMIN, "TestSink": OPERATE},
+        ),
+    ),
+    workers=(WorkerSpec("siem.courier", "dwd.features.audit.siem.wiring:workers"),),
+    settings=(OBJECTS, QUOTA, *SETTINGS),
+    admin_only=("audit.", "siem."),
+    extensions=(
+        NODE_STATUS.add("dwd.features.audit.wiring:add_status"),
+        SETTINGS_CHECKS.add("dwd.features.audit.retention.wiring:check_retention"),
+        SYSTEM_BUCKETS.add("dwd.features.audit.retention.archive:is_audit_archive"),
+        GUARDED_BUCKETS.add("dwd.features.audit.retention.archive:is_audit_archive"),
+        CONSOLE_PAGES.add("dwd.features.audit.pages:PAGES"),
+        ALERT_RULES.add("dwd.features.audit.alerts:SECTIONS"),
+    ),
+)

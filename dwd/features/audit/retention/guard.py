@@ -1,0 +1,43 @@
+"""Keeps everybody but admins out of the bucket that holds the audit archive."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from dwd.api.plugins.access import EVERYBODY, PREFIX, role_name
+from dwd.api.plugins.registry import METHODS
+from dwd.base.errors import PermissionDenied
+from dwd.features.audit.retention.archive import BUCKET_PREFIX, is_audit_archive
+from dwd.meta.core.control.rows import Role
+from dwd.meta.view import ControlView
+from dwd.net.middleware.request import Effect, Request
+
+_START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
+_JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
+"""Jobs of other kinds keep a bucket sound, and operators need them to remove a node."""
+
+
+def guard_audit_archive(view: ControlView, request: Request) -> None:
+    """Protects the audit archive bucket as a middleware check. Raises PermissionDenied audit.sealed."""
+    if request.message is None and not request.bucket.startswith(BUCKET_PREFIX):
+        return
+    if not any(is_audit_archive(view, name) for name in _reached(request)):
+        return
+    if request.action == "PutObjectLegalHold":
+        message = "the hold of the sealed audit trail is not changed object by object"
+        raise PermissionDenied("audit.sealed", message, hint="use `dwctl audit hold`")
+    if request.role != role_name(Role.ADMIN):
+        message = "this bucket holds the sealed audit trail, and only admins may read or change it"
+        raise PermissionDenied("audit.sealed", message, hint="auditors use `dwctl audit export`")
+
+
+def _reached(request: Request) -> list[str]:
+    """Returns the buckets whose contents or rules the request would reach."""
+    action, access = request.action, METHODS.get(PREFIX + request.action)
+    if action == _START_JOB:
+        job: Any = request.message
+        return [text.partition("/")[0] for text in job.arguments.values()] if job.kind in _JOBS_ON_CONTENTS else []
+    if action == _SET_QUOTA:  # the owner has the bucket's name, and a full quota would stop the sealing
+        return [request.bucket, request.target]
+    tells_no_contents = request.effect in {Effect.LOOK, Effect.LIST} or (access and access.roles == EVERYBODY)
+    return [] if tells_no_contents or action.startswith("Geo/") else [request.bucket]

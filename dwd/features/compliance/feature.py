@@ -1,0 +1,127 @@
+"""Classifies data, enforces the controls of a compliance framework, and reports to auditors."""
+
+from __future__ import annotations
+
+from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
+from dwd.api.plugins.access import (
+    ADMIN,
+    ADMINS,
+    AUDIT,
+    EVERYBODY,
+    OPERATE,
+    READ,
+    RUNNING,
+    Access,
+)
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
+from dwd.base.settings.frameworks import ENABLED
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.compliance.classification.core.class_settings import ALLOWED_NUMBERS, DETECT_PERCENT
+from dwd.features.compliance.enforcement.settings import LOGOFF
+from dwd.features.compliance.reports.settings import INCIDENT_SILENCE, REVIEW_INTERVAL
+from dwd.meta.core.control.rows import Role
+from dwd.net.middleware.request import Effect
+
+_JOBS = "dwd.features.compliance.wiring:job_kinds"
+
+FEATURE = Feature(
+    name="compliance",
+    needs=("audit", "backup", "drills", "intrusion", "slo", "vulnerabilities"),
+    start="dwd.features.compliance.wiring:compliance_context",
+    services=(
+        Service(
+            name="DataClasses",
+            proto="classes",
+            build="dwd.features.compliance.classification.api.servicer:DataClassesServicer",
+            access={
+                "ListClasses": READ,
+                "Classify": OPERATE,
+                "SetClassRetention": ADMIN,
+                "PlaceLegalHold": ADMIN,
+                "ReleaseLegalHold": ADMIN,
+                "PlanClassChange": READ,
+                "ListClassProposals": READ,
+                "DecideClassProposal": OPERATE,
+                "ListDisposals": READ,
+                "GetDisposal": READ,
+                "GetCrypto": READ,
+            },
+        ),
+        Service(
+            name="Compliance",
+            proto="compliance",
+            build="dwd.features.compliance.enforcement.api.servicer:ComplianceServicer",
+            access={
+                "PlanFramework": READ,
+                "EnableFramework": ADMIN,
+                "DisableFramework": ADMIN,
+                "GetComplianceStatus": READ,
+                "RunSelfTests": Access(roles=RUNNING | {Role.AUDITOR}),
+                "SignIn": Access(roles=EVERYBODY, without_control=True, effect=Effect.SIGN_IN),
+                "AssignKey": ADMIN,
+                "ListKeyHolders": READ,
+                "AddGrant": ADMIN,
+                "ListGrants": READ,
+                "RevokeGrant": ADMIN,
+                "OpenBreakGlass": OPERATE,
+                "ListBreakGlass": READ,
+                "CloseBreakGlass": OPERATE,
+                "ReviewBreakGlass": Access(roles=ADMINS | {Role.AUDITOR}),
+            },
+        ),
+        Service(
+            name="Incidents",
+            proto="incidents",
+            build="dwd.features.compliance.reports.api.incidents:IncidentsServicer",
+            access={
+                "OpenIncident": OPERATE,
+                "UpdateIncident": OPERATE,
+                "CloseIncident": OPERATE,
+                "ListIncidents": READ,
+                "GetIncident": READ,
+            },
+        ),
+        Service(
+            name="AccessReviews",
+            proto="reviews",
+            build="dwd.features.compliance.reports.api.reviews:AccessReviewsServicer",
+            access={
+                "ListAccess": READ,
+                "ListAccessReviews": READ,
+                "OpenAccessReview": ADMIN,
+                "AttestAccess": ADMIN,
+                "ExpireAccess": ADMIN,
+                "CancelAccessReview": ADMIN,
+            },
+        ),
+        Service(
+            name="Attestation",
+            proto="attestation",
+            build="dwd.features.compliance.reports.api.servicer:AttestationServicer",
+            access={
+                "ListControls": READ,
+                "GetComplianceReport": AUDIT,
+                "ExportEvidence": AUDIT,
+            },
+        ),
+    ),
+    jobs=(JobSpec("class.dispose", ADMINS, _JOBS),),
+    workers=(
+        WorkerSpec("compliance.sessions", "dwd.features.compliance.wiring:workers"),
+        WorkerSpec("compliance.settings", "dwd.features.compliance.wiring:workers"),
+        WorkerSpec("compliance.checks", "dwd.features.compliance.wiring:workers"),
+        WorkerSpec("compliance.ends", "dwd.features.compliance.wiring:workers"),
+    ),
+    settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
+    admin_only=("classes.", "compliance."),
+    extensions=(
+        SETTINGS_CHECKS.add("dwd.features.compliance.wiring:check_settings"),
+        NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_switch"),
+        GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),
+        GUARDED_BUCKETS.add("dwd.features.compliance.enforcement.guards:is_under_a_framework"),
+        SESSION_LIMITS.add("dwd.features.compliance.wiring:logoff_seconds"),
+        CONSOLE_PAGES.add("dwd.features.compliance.pages:PAGES"),
+        ALERT_RULES.add("dwd.features.compliance.alerts:SECTIONS"),
+    ),
+)

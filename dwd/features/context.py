@@ -1,0 +1,74 @@
+"""What a node gives its features."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from dataclasses import dataclass
+from functools import wraps
+from typing import Any, TypeVar, cast
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.plugins.registry import SERVICES
+from dwd.base.clock import Rng
+from dwd.net.middleware.chain import Middleware
+from dwd.runtime import lazy
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.files import Files
+from dwd.runtime.observability.health import Health
+from dwd.runtime.tasks import Tasks
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeatureContext(AdminContext):
+    """The context of the admin API, and what it takes to build workers and jobs."""
+
+    node_name: str
+    rng: Rng
+    files: Files
+    vfs: str
+    """The SQLite VFS of all databases, empty for the system's."""
+    paths: Paths
+    middleware: Middleware
+    health: Health
+    tasks: Tasks
+    """A task that fails here stops the node."""
+    stack: AsyncExitStack
+    """It unwinds after the listeners have closed."""
+    drain_seconds: Callable[[], float]
+    """Returns how long requests in progress may still take, once the node is stopping."""
+    components: dict[object, Any]
+    """The node's parts by their type, and the results of `build` and `per_node`."""
+
+    def get(self, kind: type[T]) -> T:
+        """Returns a section of dwd.toml, or one of the parts that `dwd.node.feature_context` lists."""
+        return cast("T", self.components[kind])
+
+    async def build(self, reference: str) -> Any:
+        """Loads a factory and returns its result, which is made once. A factory that has failed is called again."""
+        if reference not in self.components:
+            async with self.components.setdefault((asyncio.Lock, reference), asyncio.Lock()):
+                if reference not in self.components:
+                    built = (await lazy.load(reference))(self)
+                    self.components[reference] = await built if inspect.isawaitable(built) else built
+        return self.components[reference]
+
+    async def servicer(self, service: str) -> Any:
+        """Returns the servicer of a service such as "Jobs". Raises Unavailable."""
+        return await self.build(SERVICES[service].build)
+
+
+def per_node(factory: Callable[[FeatureContext], T]) -> Callable[[FeatureContext], T]:
+    """Makes a factory run once on each node, so that servicers, workers and jobs share its result."""
+
+    @wraps(factory)
+    def shared(context: FeatureContext) -> T:
+        if shared not in context.components:
+            context.components[shared] = factory(context)
+        return cast("T", context.components[shared])
+
+    return shared

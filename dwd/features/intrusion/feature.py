@@ -1,0 +1,40 @@
+"""Detects attacks on the listeners, and throttles or locks out their sources."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    ADMIN,
+    EVERYBODY,
+    NODES_ONLY,
+    STATUS,
+    Access,
+)
+from dwd.api.plugins.feature import Feature, Service
+from dwd.features.intrusion.core.settings import SETTINGS
+from dwd.net.middleware.request import Effect
+
+FEATURE = Feature(
+    name="intrusion",
+    needs=("audit",),
+    start="dwd.features.intrusion.wiring:intrusion_worker",
+    services=(
+        Service(
+            name="Monitor",
+            proto="monitor",
+            build="dwd.features.intrusion.api:MonitorServicer",
+            access={
+                "GetSecurityStatus": STATUS,
+                "ListSecurityEvents": Access(roles=EVERYBODY, effect=Effect.INSPECT),
+                "ListLockouts": STATUS,
+                "Unlock": ADMIN,
+                "ListAllowances": STATUS,
+                "AddAllowance": ADMIN,
+                "RemoveAllowance": ADMIN,
+                "ReportRequests": NODES_ONLY,
+                "TellFailing": NODES_ONLY,
+            },
+        ),
+    ),
+    settings=SETTINGS,
+    admin_only=("security.",),
+)

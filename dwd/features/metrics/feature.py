@@ -1,0 +1,26 @@
+"""Keeps a history of each node's metrics, and answers queries across the nodes."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    STATUS,
+    Access,
+)
+from dwd.api.plugins.feature import Feature, Service
+
+FEATURE = Feature(
+    name="metrics",
+    start="dwd.features.metrics.wiring:cluster_history",
+    services=(
+        Service(
+            name="Metrics",
+            proto="metrics",
+            build="dwd.features.metrics.wiring:servicer",
+            access={
+                "ListMetrics": STATUS,
+                "QueryMetrics": STATUS,
+                "TellMetrics": Access(nodes=True, without_control=True),
+            },
+        ),
+    ),
+)

@@ -1,0 +1,17 @@
+"""What runbooks work with on a node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, fields
+
+from dwd.features.backup.context import DrContext
+from dwd.features.runbooks.core.admin_port import AdminPort
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunbookContext(DrContext):
+    admin: AdminPort
+
+    @classmethod
+    def of(cls, dr: DrContext, admin: AdminPort) -> RunbookContext:
+        return cls(admin=admin, **{one.name: getattr(dr, one.name) for one in fields(DrContext)})

@@ -1,0 +1,43 @@
+"""Runs scripted procedures as durable jobs, with approvals."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    OPERATE,
+    READ,
+    RUNNING,
+    STATUS,
+)
+from dwd.api.plugins.feature import Feature, JobSpec, Service
+from dwd.api.points import CONSOLE_PAGES
+
+_JOBS = "dwd.features.runbooks.wiring:job_kinds"
+
+FEATURE = Feature(
+    name="runbooks",
+    needs=("backup",),
+    services=(
+        Service(
+            name="Runbooks",
+            proto="runbooks",
+            build="dwd.features.runbooks.api.servicer:RunbooksServicer",
+            access={
+                "ListRunbooks": STATUS,
+                "LintRunbook": STATUS,
+                "RehearseRunbook": STATUS,
+                "StartRunbook": OPERATE,
+                "ListRunbookRuns": READ,
+                "GetRunbookRun": READ,
+                "ApproveRunbookStep": OPERATE,
+                "AnswerRunbookStep": OPERATE,
+                "ClaimRunbookScript": OPERATE,
+                "ReportRunbookScript": OPERATE,
+                "AbandonRunbookScript": OPERATE,
+            },
+        ),
+    ),
+    jobs=(
+        JobSpec("runbook.run", RUNNING, _JOBS, endless=True, check_change="dwd.features.runbooks.wiring:check_change"),
+    ),
+    extensions=(CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES"),),
+)

@@ -1,0 +1,26 @@
+"""Builds the job that runs runbooks."""
+
+from __future__ import annotations
+
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext, per_node
+from dwd.features.runbooks.api.local_admin import LocalAdmin
+from dwd.features.runbooks.context import RunbookContext
+from dwd.features.runbooks.journal import Journal
+from dwd.features.runbooks.run_job import RunbookKind
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.rows import Role
+from dwd.meta.jobs.kinds import JobKind
+
+
+@per_node
+def runbook_context(context: FeatureContext) -> RunbookContext:
+    return RunbookContext.of(dr_context(context), LocalAdmin(context, context.servicer, context.middleware))
+
+
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    return (RunbookKind(runbook_context(context), context.regions.webhooks),)
+
+
+async def check_change(context: FeatureContext, role: Role, job: JobRow) -> None:
+    await Journal(runbook_context(context)).require_say(role, job)

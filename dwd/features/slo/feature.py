@@ -1,0 +1,39 @@
+"""Counts requests against service level objectives, and tracks their error budgets."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    OPERATE,
+    READ,
+    STATUS,
+)
+from dwd.api.plugins.feature import Feature, Service
+from dwd.api.points import CONSOLE_PAGES
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
+
+FEATURE = Feature(
+    name="slo",
+    needs=("alerting",),
+    start="dwd.features.slo.wiring:start",
+    services=(
+        Service(
+            name="Slos",
+            proto="slos",
+            build="dwd.features.slo.api.servicer:SlosServicer",
+            access={
+                "ListObjectives": READ,
+                "ApplyObjectives": OPERATE,
+                "GetSloStatus": STATUS,
+                "ExplainObjective": STATUS,
+                "ListSloReports": STATUS,
+                "GetSloReport": STATUS,
+            },
+        ),
+    ),
+    settings=(HOLD_RISKY_WORK, TIME_ZONE),
+    extensions=(
+        CONSOLE_PAGES.add("dwd.features.slo.pages:PAGES"),
+        ALERT_RULES.add("dwd.features.slo.alerts:SECTIONS"),
+    ),
+)

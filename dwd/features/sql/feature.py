@@ -1,0 +1,49 @@
+"""Answers SQL over files in buckets and over the cluster's own state."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    EVERYBODY,
+    OPERATE,
+    READ,
+    READ_OR_NODE,
+    Access,
+)
+from dwd.api.plugins.feature import Feature, Service
+from dwd.api.points import LISTENERS, REST_ENDPOINTS
+from dwd.features.sql.config import Postgres
+from dwd.features.sql.service.settings import SETTINGS
+from dwd.net.middleware.request import Effect
+
+FEATURE = Feature(
+    name="sql",
+    needs=("audit", "compliance", "intrusion", "metrics", "slo"),
+    start="dwd.features.sql.wiring:start",
+    services=(
+        Service(
+            name="Sql",
+            proto="sql",
+            build="dwd.features.sql.wiring:sql_servicer",
+            access={
+                "RunQuery": READ,  # the query and all that it reads are requests of their own
+                "ListQueries": READ_OR_NODE,
+                "CancelQuery": Access(roles=EVERYBODY, nodes=True, effect=Effect.ADMIN),
+                "GetSqlUsage": READ,
+            },
+        ),
+        Service(
+            name="SqlViews",
+            proto="sql_views",
+            build="dwd.features.sql.wiring:views_servicer",
+            access={"CreateView": OPERATE, "ListViews": READ, "GetView": READ, "DropView": OPERATE},
+        ),
+    ),
+    settings=SETTINGS,
+    admin_only=("sql.sandbox", "sql.watch"),
+    extensions=(
+        REST_ENDPOINTS.add("dwd.features.sql.wiring:endpoints"),
+        LISTENERS.add(
+            "dwd.features.sql.postgres.wiring:serving_postgres", when=lambda context: context.get(Postgres).enabled
+        ),
+    ),
+)

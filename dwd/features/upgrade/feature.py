@@ -1,0 +1,67 @@
+"""Upgrades and rolls back a running cluster, node by node."""
+
+from __future__ import annotations
+
+from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
+from dwd.api.plugins.access import (
+    ADMIN,
+    ADMINS,
+    OPERATE,
+    READ,
+    RUNNING,
+    STATUS,
+    Access,
+)
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.state import Part
+from dwd.net.middleware.request import Effect
+
+_FINALIZES = {"auto_finalize": "upgrade.finalize"}
+_JOBS = "dwd.features.upgrade.wiring:job_kinds"
+
+FEATURE = Feature(
+    name="upgrade",
+    needs=("backup", "slo", "metrics"),
+    start="dwd.features.upgrade.wiring:start",
+    services=(
+        Service(
+            name="RegionUpgrades",
+            proto="region_upgrades",
+            build="dwd.features.upgrade.api.regions:RegionUpgradesServicer",
+            access={
+                "ShowRegionUpgrade": READ,
+                "ApproveRegionWeight": OPERATE,
+                "AllowRegionUpgrade": ADMIN,
+                "WithdrawFromRegionUpgrade": OPERATE,
+            },
+        ),
+        Service(
+            name="Upgrades",
+            proto="upgrades",
+            build="dwd.features.upgrade.api.servicer:UpgradesServicer",
+            access={
+                "CheckUpgrade": Access(roles=RUNNING, effect=Effect.INSPECT),
+                "ShowUpgrade": STATUS,
+                "ListUpgrades": STATUS,
+                "PauseUpgrade": OPERATE,
+                "ResumeUpgrade": OPERATE,
+                "ListMigrations": READ,
+                "RehearseMigrations": Access(roles=RUNNING, effect=Effect.INSPECT),
+            },
+        ),
+    ),
+    jobs=(
+        JobSpec("upgrade.finalize", ADMINS, _JOBS),
+        JobSpec("upgrade.regions", RUNNING, _JOBS, endless=True, costly_plan=True, starts=_FINALIZES),
+        JobSpec("upgrade.roll", RUNNING, _JOBS, costly_plan=True, starts=_FINALIZES),
+        JobSpec("upgrade.rollback", RUNNING, _JOBS, check_start="dwd.features.upgrade.wiring:check_rollback"),
+    ),
+    workers=(WorkerSpec("upgrade.tend", "dwd.features.upgrade.wiring:workers", wakes_on=frozenset({Part.JOBS})),),
+    extensions=(
+        CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),
+        EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),
+        CLUSTER_REASONS.add("dwd.features.upgrade.why:reasons"),
+        ALERT_RULES.add("dwd.features.upgrade.alerts:SECTIONS"),
+    ),
+)

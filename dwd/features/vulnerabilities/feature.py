@@ -1,0 +1,25 @@
+"""Lists what each node runs, and scans it for known vulnerabilities."""
+
+from __future__ import annotations
+
+from dwd.api.plugins.access import (
+    READ_OR_NODE,
+)
+from dwd.api.plugins.feature import Feature, Service
+from dwd.features.alerting.points import ALERT_RULES
+
+FEATURE = Feature(
+    name="vulnerabilities",
+    needs=("alerting",),
+    start="dwd.features.vulnerabilities.wiring:cluster_scans",
+    services=(
+        Service(
+            name="Advisories",
+            proto="advisories",
+            build="dwd.features.vulnerabilities.wiring:servicer",
+            access={"GetInventory": READ_OR_NODE, "ListScans": READ_OR_NODE},
+        ),
+    ),
+    admin_only=("advisories.",),
+    extensions=(ALERT_RULES.add("dwd.features.vulnerabilities.alerts:SECTIONS"),),
+)

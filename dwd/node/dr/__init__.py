@@ -1,1 +1,0 @@
-"""Builds the parts of disaster recovery for a node."""

@@ -1,0 +1,93 @@
+"""Collects the parts of a node that the admin API and the features work with."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from datetime import timedelta
+from functools import partial
+
+from dwd.api.admin.tokens import role_of_bearer
+from dwd.base.version import VERSION
+from dwd.features.context import FeatureContext
+from dwd.meta.core.control.rows import Role
+from dwd.net.pki.peers import Peer, PeerKind
+from dwd.node.background import Background
+from dwd.node.config.listing import listing
+from dwd.node.gateway_workers.daemon.pool import WorkerPool
+from dwd.node.installation import installation_of, s3_listener
+from dwd.node.metadata import Metadata
+from dwd.node.network import Network
+from dwd.node.readiness import health_of
+from dwd.node.shutdown import GracefulShutdown
+from dwd.runtime.config.sections import Section
+from dwd.runtime.loop_lag import LoopLag
+
+
+def feature_context(
+    background: Background, worker_pool: WorkerPool, lag: LoopLag, shutdown: GracefulShutdown, stack: AsyncExitStack
+) -> FeatureContext:
+    node_context, network, metadata = background.node_context, background.network, background.metadata
+    return FeatureContext(
+        node=node_context.identity.node_id,
+        cluster=node_context.identity.cluster_id,
+        version=VERSION,
+        clock=node_context.clock,
+        started=node_context.started,
+        host=metadata.host,
+        meta=metadata.client,
+        objects=background.objects,
+        blocks=background.reports,
+        healing=background.healing,
+        topology=background.topology,
+        scrub=background.scrub,
+        latencies=background.store.latencies,
+        depots=background.depots,
+        regions=background.regions.parts,
+        shards=background.shards,
+        survival=background.survival,
+        jobs=background.jobs,
+        channels=network.channels,
+        routes=network.routes,
+        workers=background.workers,
+        gateway_workers=worker_pool.status,
+        keyring=lambda: node_context.keyring,
+        loop_lag=lag.seconds,
+        s3=s3_listener(node_context.settings),
+        settings=lambda: listing(node_context.settings),
+        recovery=metadata.recovery,
+        certificate=network.certificate.standing,
+        role_of=partial(_role_of, network, metadata),
+        operator_life=timedelta(minutes=node_context.settings.identity.operator_certificate_minutes),
+        finder=background.finder,
+        known_nodes=lambda: (node_context.identity.node_id, *network.membership.addresses()),
+        note_event=metadata.trail.note,
+        node_name=node_context.settings.node.name,
+        rng=node_context.rng,
+        files=node_context.files,
+        vfs=node_context.vfs,
+        paths=node_context.paths,
+        middleware=node_context.middleware,
+        health=health_of(node_context.identity.node_id, network, metadata, background),
+        tasks=background.tasks,
+        stack=stack,
+        drain_seconds=shutdown.seconds_left,
+        components={type(part): part for part in _parts(background)},
+    )
+
+
+def _parts(background: Background) -> Iterator[object]:
+    """Yields what `FeatureContext.get` finds. `listeners` adds the S3 server, its credentials, and the addresses."""
+    node, metadata = background.node_context, background.metadata
+    yield from (section for _, section in node.settings if isinstance(section, Section))
+    yield from (node.identity, node.descriptors, node.ports.alert_rules, installation_of(node))
+    yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
+    yield from (background.store, background.router, background.purges, background.remotes)
+    yield from (background.runner, background.failover)
+
+
+def _role_of(network: Network, metadata: Metadata, peer: Peer) -> Role:
+    """Return what an operator may do, who shows a certificate or a token. Raises PermissionDenied."""
+    if peer.kind is PeerKind.BEARER:
+        return role_of_bearer(metadata.client.view, peer)
+    return network.membership.role_of(peer)

@@ -1,0 +1,105 @@
+"""Runs the features on a node. A job kind or a worker is loaded when it first has something to do."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from typing import Any
+
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec
+from dwd.base.errors import InvariantViolation
+from dwd.base.ids import JobId
+from dwd.features.context import FeatureContext
+from dwd.meta.core.control.state import Part
+from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, RunningJob
+from dwd.meta.jobs.runner import JobRunner
+from dwd.meta.view import WATCHED
+from dwd.runtime.worker import Progress, Worker
+
+UNUSED_SECONDS = 30.0
+"""A worker that is not in use tests its condition this often, and whenever the control group changes."""
+
+
+async def start_features(context: FeatureContext, features: Iterable[Feature]) -> None:
+    """Call it before the node listens. The features stop when `context.stack` unwinds."""
+    for feature in features:
+        for spec in feature.jobs:
+            kind = LazyJobKind(spec, context)
+            context.jobs.add(kind)
+            context.get(JobRunner).add(kind, endless=spec.endless)
+        if feature.start:
+            await context.build(feature.start)
+
+
+@asynccontextmanager
+async def running_workers(context: FeatureContext, features: Iterable[Feature]) -> AsyncIterator[None]:
+    """Runs the declared workers until the block ends."""
+    runner, view = context.workers, context.meta.view
+    workers = [LazyWorker(spec, context) for feature in features for spec in feature.workers]
+
+    def wake_due() -> None:
+        for worker in workers:
+            if worker.is_due():
+                runner.wake(worker.name)
+
+    async with AsyncExitStack() as stack:
+        for worker in workers:
+            runner.add(worker, pace=worker.spec.pace)
+            stack.push_async_callback(runner.stop, worker.name)
+            stack.callback(view.watch(partial(runner.wake, worker.name), worker.spec.wakes_on))
+        stack.callback(view.watch(wake_due, WATCHED | {Part.JOBS}))
+        yield
+
+
+class LazyWorker:
+    """Implements `Worker`. It idles until its condition holds, and then delegates to the real worker."""
+
+    def __init__(self, spec: WorkerSpec, context: FeatureContext) -> None:
+        self.name, self.spec, self._context = spec.name, spec, context
+        self._worker: Worker | None = None
+
+    @property
+    def idle_seconds(self) -> float:
+        return UNUSED_SECONDS if self._worker is None else self._worker.idle_seconds
+
+    def is_due(self) -> bool:
+        """Returns whether the real worker is needed and not built yet."""
+        context = self._context
+        return self._worker is None and context.meta.view.topology_or_none() is not None and self.spec.when(context)
+
+    async def work(self) -> Progress:
+        if self.is_due():
+            self._worker = await _built(self.spec, self._context)
+        return Progress.IDLE if self._worker is None else await self._worker.work()
+
+
+class LazyJobKind:
+    """Implements `JobKind` and `Queued`, by delegating to the real kind."""
+
+    def __init__(self, spec: JobSpec, context: FeatureContext) -> None:
+        self.name = spec.name
+        self._kind: Callable[[], Awaitable[JobKind]] = partial(_built, spec, context)
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        return await (await self._kind()).plan(arguments, force=force)
+
+    async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
+        if isinstance(kind := await self._kind(), Queued):
+            await kind.queued(job, arguments)
+
+    async def run(self, job: RunningJob) -> None:
+        await (await self._kind()).run(job)
+
+    async def verify(self, job: RunningJob) -> None:
+        await (await self._kind()).verify(job)
+
+    async def cancelled(self, job: RunningJob) -> None:
+        await (await self._kind()).cancelled(job)
+
+
+async def _built(spec: JobSpec | WorkerSpec, context: FeatureContext) -> Any:
+    for one in await context.build(spec.build):
+        if one.name == spec.name:
+            return one
+    raise InvariantViolation(f"{spec.build} does not build {spec.name}")

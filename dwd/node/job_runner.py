@@ -1,0 +1,36 @@
+"""Builds the worker that runs jobs on this node. `feature_host` gives it their kinds."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import structlog
+
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.jobs.runner import JobRunner
+from dwd.node.context import NodeContext
+from dwd.runtime.tasks import Tasks
+
+_log = structlog.get_logger("dwd.node")
+
+
+@asynccontextmanager
+async def job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
+    """Releases the leases of the running jobs when the block ends."""
+    async with Tasks("jobs", _failed) as tasks:
+        node = context.identity.node_id
+        runner = JobRunner(node=node, meta=meta, kinds=(), tasks=tasks, clock=context.clock, rng=context.rng)
+        with runner.watched():
+            yield runner
+
+
+def is_finalizing(meta: MetaClient) -> bool:
+    """Returns whether any node runs the job that finalises an upgrade."""
+    return any(row.kind == "upgrade.finalize" and row.state is JobState.RUNNING for row in meta.view.live_jobs())
+
+
+def _failed(name: str, error: BaseException) -> None:
+    """Log a defect: the job's lease lapses, and another node takes it."""
+    _log.error("running a job failed", task=name, exc_info=error)

@@ -1,0 +1,23 @@
+"""How a node divides its file descriptors. `dwd.node.config.descriptors` computes it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FdBudget:
+    """`limit` is the process's descriptor limit, and `needed` is the total that the settings require."""
+
+    limit: int
+    needed: int
+    store: int
+    s3: int
+    grpc: int
+    admin: int
+    sql: int = 0
+
+    @property
+    def short(self) -> bool:
+        """The limit is below what the settings need."""
+        return self.limit < self.needed
