@@ -1096,3 +1096,226 @@ select mode() within group (order by i desc) from t
 select array_agg(array[id, i]) from t -- refused
 select regexp_matches(initcap(initcap(s)), '(.)(.)', 'g') from t where id = 1
 (initcap(reverse(s)), id) in (('Nnob', 1), ('', '3'))
+
+-- Queries of analysts
+select o, count(*), round(avg(n), 1), min(d), max(ts) from t group by o order by o
+select count(*) filter (where n > 0) * 100 / count(*) as pct from t
+select round(100.0 * count(s) / count(*), 1) || '%' from t
+select sum(n * i) / nullif(sum(i), 0) from t
+select avg(b)::bigint, avg(i)::int, avg(f)::numeric(10, 3) from t
+select round(stddev(n), 3), round(variance(i), 3) from t
+select max(d) - min(d), max(ts) - min(ts) from t
+select avg(ts - d) from t
+select avg(d - date '2000-01-01') from t
+select (max(ts) - min(ts)) / count(*) from t
+select percentile_cont(array[0.25, 0.75]) within group (order by i) from t
+select percentile_disc(0.9) within group (order by n desc) from t
+select percentile_cont(0.5) within group (order by ts - d) from t -- refused
+select count(distinct (o, i > 0)) from t
+select count(distinct date_trunc('year', d)) from t
+select coalesce(o::text, 'all'), sum(n) from t group by rollup (o) order by 1, 2
+select o, i > 0, grouping(o, i > 0), count(*) from t group by cube (o, i > 0) order by 3, 1, 2
+select date_trunc('quarter', d)::date q, sum(f) from t group by q order by q
+select to_char(d, 'YYYY-"Q"Q'), count(*) from t group by 1 order by 1
+select extract(isodow from d) dow, avg(f) from t group by 1 order by 1
+select floor(f / 10) * 10 bucket, count(*) from t group by 1 order by 1
+select i / 5 * 5 || '-' || i / 5 * 5 + 4, count(*) from t group by 1 order by 1
+select o from t group by o having sum(f) / count(*) > 2 order by 1
+select string_agg(id::text || ':' || n, ', ' order by n desc) from t
+select string_agg(distinct upper(left(s, 1)), '') from t
+select (array_agg(s order by ts desc nulls last))[1] from t
+select bool_or(n < 0), bool_and(d < current_date), sum(o::int) from t
+select avg(case when o then 1 else 0 end), avg(o::int) * 100 from t
+select sum(n), coalesce(sum(i), 0), array_agg(i), count(*) from t where false
+select exp(avg(ln(f))) from t where f > 0
+select covar_samp(f, i), regr_r2(f, i), regr_count(f, i) from t
+select stddev(f), var_pop(f), corr(f, i) from t where id = 1
+select sum(b) / 1024 / 1024, pg_size_pretty(sum(b)) from t
+select round(sum(b) / 1024.0 ^ 3, 2) from t
+select min(s), max(k), max(length(s)), min(a) from t
+select distinct on (o) o, id, n from t order by o, n desc
+select id from t order by n desc nulls last fetch first 2 rows only
+select id from t order by o, abs(i) desc, id offset 1 limit all
+select id from t where i not in (select i from t where id > 3)
+select id from t where n > (select avg(n) from t)
+select id from t where n >= all (select n from t where n is not null)
+select id from t x where not exists (select 1 from t y where y.d > x.d) order by 1
+select x.id, y.id from t x full join t y on x.i = y.id order by 1, 2
+select x.id, l.n from t x left join lateral (select n from t where d < x.d order by d desc limit 1) l on true order by 1
+select i from t except select id from t order by 1
+select o from t intersect all select i > 0 from t order by 1
+select 'sum' label, sum(n) from t union all select 'count', count(*) from t order by 1
+select g::date, count(id) from generate_series(date '2021-01-01', date '2021-01-04', interval '1 day') g left join t on d = g::date group by 1 order by 1
+select generate_series(timestamp '2024-01-31', timestamp '2024-05-01', '1 month')
+select g from generate_series(date '2024-01-01', date '2024-01-15', interval '1 week') g
+select v, count(*) from t, unnest(a) v group by v order by v
+select id, v, p from t, unnest(w) with ordinality u(v, p) order by 1, 3
+with recursive c(y, v) as (select 1, 100.0 union all select y + 1, v * 1.05 from c where y < 4) select y, round(v, 2) from c -- refused
+with recursive c(y, v) as (select 1, 1000::numeric union all select y + 1, v / 3 from c where y < 3) select y, round(v, 2) from c -- refused
+with m as (select avg(f) mu, stddev(f) sd from t) select round(((f - mu) / sd)::numeric, 2) from t, m order by id
+with x as (select *, row_number() over (partition by o order by d) rn from t) select id, d - rn::int from x order by 1
+round(100 * n / sum(n) over (), 2)
+n - lag(n) over (order by id), lead(n, 2, 0) over (order by id)
+lag(i, 1, 0.5) over (order by id)
+round((n / nullif(lag(n) over (order by id), 0) - 1) * 100, 1)
+avg(f) over (order by id rows between 2 preceding and current row)
+sum(n) over (order by d range between interval '2 years' preceding and current row)
+rank() over (order by o desc), dense_rank() over (order by o), ntile(3) over (order by id)
+percent_rank() over (order by n), cume_dist() over (order by n)
+last_value(s) over (order by id), nth_value(s, 2) over (order by id)
+ts - lag(ts) over (order by ts) > interval '30 minutes'
+(row_number() over (order by id) - 1) / 2
+sum(i) over (order by id) / count(*) over ()
+age(date '2025-03-01', d)
+extract(year from age(timestamp '2025-01-01', ts)) * 12 + extract(month from age(timestamp '2025-01-01', ts))
+extract(epoch from tz - ts) / 3600
+extract(day from timestamp '2025-01-01' - ts)
+extract(epoch from age(date '2025-01-01', d))
+(date_trunc('month', d) + interval '1 month - 1 day')::date
+d - extract(dow from d)::int
+d + i * interval '1 week', ts + f * interval '1 hour'
+d + (i || ' days')::interval
+(ts - d) * 2, (ts - d) / 7
+date_trunc('hour', ts) + floor(extract(minute from ts) / 15) * interval '15 min'
+date_bin('15 minutes', ts, timestamp '2000-01-01')
+to_timestamp(floor(extract(epoch from ts) / 300) * 300)
+to_timestamp(b / 1000)::date
+make_date(extract(year from d)::int, 1, 1)
+ts::time between '09:00' and '17:00', d + time '08:30'
+ts::time - time '06:00'
+date(tz at time zone 'Asia/Tokyo')
+to_char(ts, 'FMDay, FMDD FMMonth'), to_char(ts, 'HH12:MI am')
+to_char(d, 'IYYY-IW'), to_char(d, 'YYYYMMDD')::int
+ts between '2021-01-01' and '2023-01-31'
+(date '2025-01-01' - d) / 365, (date '2025-01-01' - d) / 365.25
+greatest(d, '2022-01-01'), least(ts, d), coalesce(d, '9999-12-31')
+date_trunc('day', tz - ts), date_trunc('minute', ts - d)
+justify_hours(interval '50 hours') -- refused
+interval '1.5 months', interval '90 minutes' / 4, interval '1 day' * 0.3
+extract(week from d), extract(doy from d), extract(decade from d)
+round(n * 1.19, 2), n * 0.075, n - n * 15 / 100
+round(n, -2), round(b, -3), trunc(n, 1)
+ceil(i / 3.0), ceil(b / 4096.0)::bigint
+round(n / 0.05) * 0.05
+round(f::numeric / 3, 4), (f * 100)::int
+cast(i as decimal) / 4, cast(i as real) / 3
+log(abs(b)), log(2, id), sqrt(id), cbrt(i)
+round(power(1.05, id), 4), id ^ 2
+greatest(n, 0), least(f, i), coalesce(n, f, 0)
+n::int, (n * 100)::bigint % 100
+r * 100, r + f, round(r::numeric, 2)
+abs(n - f) < 0.01, n = f
+degrees(atan2(f, id)), sin(radians(f))
+width_bucket(n, 0, 1000, 4)
+case when n < 0 then 'loss' when n < 100 then 'small' else 'large' end
+case o when true then n else i / 2 end
+nullif(k, '0')::numeric * 2
+case when k ~ '^\d+$' then k::int end
+k::float / 3, k::numeric(6, 1)
+i between symmetric 5 and -5 -- refused
+o is not true, i is distinct from 0, o is unknown
+coalesce(nullif(trim(s), ''), 'none')
+split_part(s, '_', -1), split_part(k, '.', 2)
+left(s, -1), right(s, -2), right('000' || id, 3)
+lpad(id::text, 4, '0'), rpad(s, 3, '.')
+substring(s from position('_' in s) + 1)
+substring(s, 1, strpos(s, 'n')), substr(s, length(s) - 1)
+upper(left(s, 1)) || lower(substr(s, 2))
+length(s) - length(replace(s, 'n', ''))
+translate(k, '.-', ','), trim(leading '-0' from k)
+overlay(s placing '**' from 2 for 2)
+concat_ws('|', id, n, o, d, f), concat(s, ' ', ts)
+md5(concat(id, s)), ascii(s), repeat('*', i)
+s ilike '%ÄR%', s not like '%\%%', starts_with(s, 'my')
+regexp_replace(lower(trim(s)), '[^a-z0-9]+', '-', 'g')
+regexp_replace(s, '^\s+|\s+$', '', 'g')
+substring('https://www.example.org/a?b=' || id from '://(?:www\.)?([^/]+)')
+substring('<a><b>' || s from '<(.*?)>.*') -- refused
+regexp_replace(s, '(.*?)_(.*)', '\2 \1') -- refused
+regexp_match(k, '(-)?(\d+)(?:\.(\d+))?')
+array_length(string_to_array(s, ' '), 1), cardinality(regexp_split_to_array(s, '\s+'))
+array_to_string(w, ';', '?'), a[array_length(a, 1)]
+a && array[2, 5], a @> array[1], 2 = any(a), 2 <> all(a)
+array_position(a, 2), a || id, a[2:]
+array_remove(a, null)
+array(select v * 2 from unnest(a) v order by 1)
+(j::jsonb ->> 'a')::numeric + 1
+j::jsonb -> 'b' -> -1, j::json #>> '{b,1}'
+jsonb_typeof(j::jsonb -> 'c'), j::jsonb ->> 'c' is null
+select key, value from t, json_each(j::json) where id = 1 -- refused
+select json_agg(x order by id) from (select id, n, d from t) x
+select jsonb_object_agg(id, n) from t
+select json_build_object('mean', round(avg(n), 2), 'rows', count(*)) from t
+select id from t where d >= $1 and n < $2 order by 1 limit $3 -- with ["2020-01-01", 100.5, 2]
+select sum(n) * $1, sum(i) / $2 from t -- with [1.1, 4]
+
+-- Overflow, long quotients, the text of JSON and the extent of matches
+abs(f * 1e308::float8)
+1 / (nullif(f, 0) * 1e308::float8)
+f * 1e308::float8 - f * 1e308::float8
+select id from t where f * 1e308::float8 > 0
+select o, max(f * 1e308::float8) from t group by o
+select * from (select f * 1e308::float8 from t group by 1) x
+select sum(f + 1e308::float8) from t
+avg(f + 1e308::float8) over ()
+select sum(f + 'inf'), sum(distinct f), avg(f) filter (where f * 2 > 0) from t
+select t.f * 2 + 1, sum(f * 2 + 1) from t group by f * 2 having f * 2 - 1 > 0 order by f * 2 * 3
+select f * 2 + 1 x, (f * 2 + 1) / 3, sum(sum(f)) over (order by f * 2 + 1) from t group by x order by 1
+select round(f * 2) * 3, round(f * 2) * 3 + 1 from t group by 1 order by 1
+select distinct on (f * 2) f * 2 + 1 from t order by f * 2
+select array_agg(distinct f * 2), percentile_cont(1::float8 / 2) within group (order by f * 2) from t
+select x.id, y.id from t x full join t y on x.f * 2 = y.f + 2.5 order by 1, 2
+f / (select sum(f * x.f) + 1 from t x where x.id <= t.id) * 100
+select o, round(sum(f) / sum(sum(f)) over () * 100), floor(sum(n) / 3) from t group by o order by sum(f)
+round(n / 3, 16) -- refused
+(b / 7.0)::numeric(30, 10) -- refused
+floor(b * 1000000000 / 7.0) -- refused
+select avg(b * 1000000001)::bigint from t -- refused
+round(b / 7.0, 4), (extract(epoch from ts) * 1000000)::bigint
+with recursive c(v) as (select 1::numeric(9, 2) union all select (v * 1.5)::numeric(9, 2) from c where v < 4) select v from c
+lead(d, 1, ts) over (order by id), lag(n, 1, 0.125) over (order by id), lag(s, 1, '') over (order by id)
+('{"bb":1.50,"é":[{"zz":"a\",","y":"0123456789x"}],"c":' || id || ',"":{}}')::jsonb::text
+('{"k":{"aa":1,"b":' || i || '}}')::jsonb ->> 'k', ('[{"aa":1,"b":' || i || '}]')::jsonb #>> '{0}'
+jsonb_extract_path_text(j::jsonb, 'b'), jsonb_extract_path(j::jsonb, 'b')::text, to_jsonb(j::json)::text
+select e::text, e ->> 'aa' from t, jsonb_array_elements(('[{"aa":[1,2],"b":' || id || '}]')::jsonb) e order by 1
+select jsonb_array_elements_text('[{"aa":1,"b":2}, "x", 1.50, null]')
+select e, n from jsonb_array_elements('[1, [2,3]]') with ordinality x(e, n) where n > 1
+select j::jsonb -> 'b', count(*) from t group by 1 order by 2
+j::json ->> 'b', (j::json -> 'b')::text, j::json #>> '{b}', json_extract_path_text(j::json, 'b')
+'{"a": "[\"x\"]", "b": {"c": [1,2]}}'::json ->> 'a', '{"b": {"c": [1, 2]}}'::json -> 'b' ->> 'c'
+'{"a": [ 1 ]}'::json ->> 'a' -- refused
+substring('abcd' from '(?:a|ab)(?:c|bcd)') -- refused
+regexp_replace('a-cd', '(a-|a)(c|x.|-cd)', '') -- refused
+regexp_replace('x <a> <b>', '\s*<.*?>', '') -- refused
+regexp_replace('<a>x<b>', '<.*?>', '', 'g'), regexp_match(s, '^(.*?)_(.*)$')
+regexp_match('GET https://a.jpeg', '(GET|PUT) (http|https)://(\w+)\.(jpe?g|png)')
+select substring('ab' from 'a?(?:ab)?') -- refused
+select j::jsonb, j::jsonb ->> 'a', count(*) from t where id=1 group by 1 -- refused
+select j::jsonb->'a' from t where id=1 group by 1 order by j::jsonb->'a'
+select j::jsonb->'a' x from t where id=1 group by x having j::jsonb->'a' is not null
+select jsonb_array_elements(j::jsonb) from t where id=3
+select jsonb_array_elements(j::jsonb)::text from t where id=3
+select jsonb_array_elements('[{"a":[1,2]}]')->>'a', json_array_elements('[{"a":1}]')->>'a', jsonb_array_elements('[{"a":1}]')->'a'
+select e::int from jsonb_array_elements('[1,2]') e where e = '1'
+select j::json->'b'->>1, j::json->>(select 'a'), (select j::json)->>'b' from t where id=1
+select x from (select j::jsonb x from t where id<3) y group by x order by x->>'a'
+select distinct j::jsonb x from t where id=1 order by j::jsonb
+select sum((j::json->>'a')::float*2)/sum((j::jsonb->>'a')::float) from t
+select (j::json->>'a')::float*2, sum(f) from t group by j::json->>'a' order by 1
+select (j::json->>'a')::float*2+1 from t group by (j::json->>'a')::float*2 order by 1
+select floor((j::json->>'a')::numeric/2), floor(sum(n)/count(*)) from t group by 1 order by 1
+select sum(f) f, avg(f*2) r from t group by o having sum(f)>0 order by sum(f)
+select f*2 f from t order by f*2 desc
+select sum(f) over w from t window w as (order by id rows 1 preceding) order by id
+select f*2, grouping(f*2), sum(f) from t group by rollup(f*2) order by 2,1
+select f*2 from t union select sum(f) from t order by 1
+select id from t order by id limit 1.5::float8*2
+select g from generate_series(1,(1.5::float8*2)::int) g
+select lag(id,(1::float8*2)::int) over (order by id), sum(f) over (order by f range 1::float8*2 preceding) from t order by id
+select (select sum(t.f*2)) from t
+select jsonb_agg(j::jsonb order by id), jsonb_build_object('a',sum(f)) from t
+select floor(unnest(a)/2.0), unnest(a)*f from t where id=1
+select x.id from t x left join t y on x.f*2 > (select avg(f) from t)*y.f order by 1
+select regexp_replace(s,'(?i)b.*?n','x'), regexp_replace(s,'','x'), regexp_replace(s,'(?i)b|o+','x','g'), regexp_replace(s,'','x','n') from t order by id
+select count(distinct v::jsonb) from (values ('{"a":1,"b":2}'), ('{"b": 2, "a": 1}')) x(v)
+coalesce(j::jsonb -> 'b', '[]')::text

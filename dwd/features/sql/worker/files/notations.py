@@ -6,6 +6,7 @@ Python, and checks each value of the scan, in DuckDB. Both use RE2.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
@@ -35,6 +36,8 @@ MISSING = frozenset(
 """What people and programs write for a missing value."""
 _SPACES = " '\u2019\u00a0\u202f"
 _NEGATIVE = re.compile("^(?:[(\u2212]([^)]*)[)]?|(.*)-)$")
+_NOT_ZERO = re.compile(r"^[-0., ]*[1-9]")
+_LARGE_EXPONENT = re.compile(rb"[eE][-+]?[23]\d\d")
 _MONTHS = "January February March April May June July August September October November December"
 _DAY, _MONTH = r"(?:0?[1-9]|[12]\d|3[01])", r"(?:0?[1-9]|1[0-2])"
 _MINUTE = r"(?:[01]?\d|2[0-3]):[0-5]\d"
@@ -73,10 +76,13 @@ class Notation:
             return bool(fitting == len(values))
         if not _of_lines(self.pattern).fullmatch(lines):
             return False
-        if self.type not in {"BIGINT", "DOUBLE"} or max(map(len, values)) <= EXACT_DIGITS:
+        if self.type not in {"BIGINT", "DOUBLE"}:
+            return True
+        safe_length = 0 if _LARGE_EXPONENT.search(lines) else EXACT_DIGITS
+        if max(map(len, values)) <= safe_length:
             return True
         plain = str.maketrans(self.decimal or ".", ".", self.grouping)
-        long = (_NEGATIVE.sub(r"-\1\2", value).translate(plain) for value in values if len(value) > EXACT_DIGITS)
+        long = (_NEGATIVE.sub(r"-\1\2", value).translate(plain) for value in values if len(value) > safe_length)
         return all(fits_double(one) if self.type == "DOUBLE" else -(2**63) <= int(one) < 2**63 for one in long)
 
     def matches(self, text: Expression) -> Expression:
@@ -100,6 +106,8 @@ class Notation:
         value = standard.try_cast(kind)
         if self.type == "DOUBLE":
             value = choose(call("strlen", text) <= EXACT_DIGITS, value, _long_double(call("trim", standard)))
+            is_lost = call("abs", standard.try_cast(DOUBLE)).isin(expression(0), expression("inf").cast(DOUBLE))
+            value = choose(is_lost & call("regexp_matches", text, _NOT_ZERO.pattern), None, value)
         return choose(self.matches(text), value)
 
     def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
@@ -116,7 +124,9 @@ class Notation:
                 | ((call("prefix", text, "0.") | call("prefix", text, "-0.")) & (length <= PRINTED_DIGITS + 3))
                 | (text == expression("0"))
             )
-            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1)
+            # A cast reads 1_0 as 10, and 1e-999 as 0.
+            kept = ~call("contains", text, "_") & ((cast != expression(0)) | ~call("contains", text, "-"))
+            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1) & kept
         if self.type == "DATE":
             return text.like("____-__-__") & cast.isnotnull()
         if self.type in {"TIMESTAMP", "TIMESTAMPTZ"}:
@@ -127,8 +137,11 @@ class Notation:
 
 def fits_double(text: str) -> bool:
     value = float(text)
+    if value == 0 or math.isinf(value):
+        return not _NOT_ZERO.match(text)
     return (
-        "e" in text.lower()
+        len(text) <= EXACT_DIGITS
+        or "e" in text.lower()
         or (abs(value) < PRINTED_BELOW and len(text.strip("-0.")) <= PRINTED_DIGITS + 1)
         or f"{value:.{len(text.partition('.')[2])}f}" == text
         or repr(value) == text

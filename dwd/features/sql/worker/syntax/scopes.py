@@ -95,7 +95,7 @@ class Scopes:
                 continue
             named: Node = scope.with_query(source).get("value", {})
             renamed = [fold(one) for one in source.get("column_name_alias") or named.get("aliases", ())]
-            if "function" in source and name in (renamed or [fold(source.get("alias", ""))]):
+            if "function" in source and name in (renamed[:1] or [fold(source.get("alias", ""))]):
                 return dict(source["function"])
             if query := named.get("query_node") or source.get("subquery", {}).get("node"):
                 inner = self.of(first_select(query))

@@ -20,11 +20,12 @@ PLAIN_SELECT = {
     "aggregate_handling": "STANDARD_HANDLING",
 }
 """A SELECT that has nothing but its list of expressions, without that list."""
-_CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE"})
+_CLASSES = frozenset({"CONSTANT", "PARAMETER", "CAST", "TYPE", "CASE", "CONJUNCTION", "OPERATOR"})
 _FUNCTIONS = frozenset(
     {"+", "-", "*", "/", "//", "||", "concat", "lower", "upper", "trunc", "now", "today", "date_trunc", "time_bucket"}
     | {"epoch_ms", "to_timestamp", "to_years", "to_months", "to_weeks", "to_days", "to_hours", "to_minutes"}
     | {"to_seconds", "to_milliseconds", "to_microseconds", "microsecond", "round", "replace", "regexp_replace"}
+    | {"isfinite"}
 )
 """Each gives the same for the same arguments, throughout a transaction."""
 _CLOCK_WORDS = frozenset({"current_timestamp", "current_date"})

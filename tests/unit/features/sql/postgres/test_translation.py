@@ -39,6 +39,9 @@ ANSWERS = {
     "tz at time zone 'UTC+2'": "2024-07-01 21:30:00.75",
     "interval '-1 day 2 hours'": "-1 days +02:00:00",
     "j::jsonb ->> 'b'": '[1, "x"]',
+    "j::json ->> 'b'": '[1, "x"]',
+    """('{"aa":1,"b":' || i || '}')::jsonb""": '{"b": 7, "aa": 1}',
+    "lag(i, 1, 0.5) over ()": "0.5",
     "j::json -> 'z' is null": "t",
     "((i, null) = (7, null)) is null": "t",
     "(select array_agg(i order by i desc) from t)": "{NULL,7,2,0,-7}",
@@ -49,6 +52,9 @@ ANSWERS = {
 }
 OF_DUCKDB = [
     "show tables",
+    "pivot (select 1.5::double x, 'a' y) on y in ('a') using sum(x * 2)",
+    "select f * 2 g, try(g + 1), sum(columns('^f$')), [x * g for x in [1]] from t where id = 1 group by f",
+    "select f * 2, sum(f) / 2 from t where id = 1 group by all",
     "select p[-1] from (select split(s, '_') p from t)",
     "pivot (select 1 x, 'a' y) on y in ('a') using sum(x)",
     "select * replace (a * 2 as a), columns('b') + 1, 1 c, c::text from (select 1 a, 2 b) order by all",
@@ -76,7 +82,17 @@ def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
     assert [one.name for one in head.columns] == ["count", "?column?", "max", "int4", "total", "Sum"]
 
 
-@pytest.mark.parametrize(("text", "words"), [("f / 0", "by zero"), ("k::int", "integer"), ("a[-1]", "subscript")])
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("f / 0", "by zero"),
+        ("k::int", "integer"),
+        ("a[-1]", "subscript"),
+        ("max(f * 1e308::float8)", "out of range"),
+        ("round(n / 3, 16)", "15 digits"),
+        ("substring('abcd', '(a|ab)(c|bcd)')", "several lengths"),
+    ],
+)
 def test_query_fails_where_duckdb_would_give_another_answer(sql: Sql, text: str, words: str) -> None:
     with pytest.raises(DwError, match=words):
         ask(sql, f"select {text} from t")
@@ -99,7 +115,7 @@ def test_filters_reach_system_tables_with_their_new_meaning(sql: Sql) -> None:
     assert "bucket is 'a', is 'b'; key begins with 'my_3'" in plan
 
 
-@pytest.mark.parametrize("condition", [r"s like 'my\_%'", "i > 7 / 2", "n > '2.501'", "r > 0.5"])
+@pytest.mark.parametrize("condition", [r"s like 'my\_%'", "i > 7 / 2", "n > '2.501'", "r > 0.5", "f > 0.5::float8 * 2"])
 def test_filters_reach_parquet(sql: Sql, condition: str) -> None:
     assert "Filters:" in ask(sql, f"select id from t where {condition}", mode=Mode.EXPLAIN).summary.plan
 

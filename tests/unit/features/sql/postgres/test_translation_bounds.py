@@ -45,7 +45,16 @@ def test_bound_text_grows_linearly(query: Callable[[int], str]) -> None:
 
 @pytest.mark.parametrize(
     "form",
-    ["((X, 1) < ('a', 1))::text", "format('%1$s%1$s', X)", "(regexp_match(X, '(a)(b)'))[1]", "to_json((X, now()))"],
+    [
+        "((X, 1) < ('a', 1))::text",
+        "format('%1$s%1$s', X)",
+        "(regexp_match(X, '(a)(b)'))[1]",
+        "to_json((X, now()))",
+        "abs((X)::float8 * 2)",
+        "((X)::json ->> 'a')",
+        "(X)::jsonb::text",
+        "floor((X)::int / 2.0)",
+    ],
 )
 def test_nested_rules_grow_linearly(form: str) -> None:
     sizes = []

@@ -39,6 +39,21 @@ def _mode(context: Context) -> Node | None:
     return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
 
 
+def _sum_of_floats(context: Context, _: Node) -> Node:
+    """The check is a second aggregate. PIVOT allows none, and with subqueries each level would repeat the next."""
+    has_subquery = any("subquery" in one for one in nodes(context.node))
+    is_checked = context.place.clause in {"select_list", "having", "modifiers"} and not has_subquery
+    return context.node | {"may_overflow": is_checked}
+
+
+def _with_default(context: Context, value: Node, offset: Node, default: Node) -> Node | None:
+    """DuckDB would cast the default to the type of the value."""
+    common = context.type_of(fill("coalesce($1, $2)", value, default))
+    if common in {"", context.type_of(value)}:
+        return None
+    return call(context.node["function_name"], cast(value, common), offset, default, like=context.node)
+
+
 def _orders(node: Node) -> list[Node]:
     return list(node.get("order_bys", {}).get("orders", ()))
 
@@ -47,6 +62,8 @@ RULES: Rules = {
     "array_agg string_agg(_, _?)": _collected,
     "quantile_cont(_)": _percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
+    "sum avg(float)": _sum_of_floats,
+    "lag lead(_, _, _)": _with_default,
     "mode()": _mode,
     "every(_)": lambda context, value: call("bool_and", value, like=context.node),
     "corr regr_slope regr_intercept(_, _)": lambda context, *_: fill("nullif($1, 'NaN'::DOUBLE)", context.node),

@@ -9,16 +9,8 @@ from dwd.features.sql.worker.postgres.translation.casts import significant
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
-from dwd.features.sql.worker.syntax.expressions import (
-    call,
-    cast,
-    constant,
-    digits_of,
-    evaluating_once,
-    fill,
-    literal_of,
-)
-from dwd.features.sql.worker.tables.constants import arguments, function_name
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
+from dwd.features.sql.worker.tables.constants import function_name
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _OPERATORS = frozenset("+-*/")
@@ -55,7 +47,8 @@ def _operator(context: Context, left: Node, right: Node) -> Node:
         # DuckDB would keep the product within 18 digits.
         each = zip((left, right), widths, scales, strict=True)
         left, right = (cast(one, f"DECIMAL(19,{scale})") if width else one for one, width, scale in each)
-    return call(name, left, right, like=context.node)
+    may_overflow = name in _OPERATORS and kinds <= _NUMBERS and not kinds.isdisjoint({"float", "real"})
+    return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
 
 
 def _beside(context: Context, node: Node, other: Node) -> Node:
@@ -71,9 +64,11 @@ def _beside(context: Context, node: Node, other: Node) -> Node:
     return typed(context, node, target) if is_difference else node
 
 
-def _to_whole(context: Context, value: Node) -> Node | None:
-    if function_name(value) == "/":
-        return None
+def _to_whole(context: Context, value: Node) -> Node:
+    if function_name(value) == "/":  # its last digits are right, unless it is too large
+        sql: LiteralString = "CASE WHEN abs($1) >= 9e15 THEN $2::DOUBLE ELSE $1 END"
+        whole = call(function_name(context.node), fill(sql, value, significant(context, value)))
+        return as_kind("numeric", whole)
     return as_kind("numeric", call(function_name(context.node), cast(significant(context, value), "DOUBLE")))
 
 
@@ -82,7 +77,7 @@ def _to_digits(context: Context, value: Node, digits: Node) -> Node:
     if not 0 <= scale < FREE_SCALE:
         return as_kind("numeric" if context.kind(value) == "numeric" else "decimal", context.node)
     if context.kind(value) == "numeric":
-        value = cast(significant(context, value), "DECIMAL(38,18)")
+        value = cast(significant(context, value, scale), "DECIMAL(38,18)")
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
 
 
@@ -93,23 +88,8 @@ def _finite(context: Context, *given: Node) -> Node:
     return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2]))
 
 
-def without_overflow(context: Context, node: Node) -> Node:
-    """Returns arithmetic on floats that fails where finite operands give infinity, and any other node as it is."""
-    has_float = any(one.get("postgres_kind") in {"float", "real"} for one in arguments(node))
-    if function_name(node) not in _OPERATORS or not has_float or context.kind(node) not in {"float", "real"}:
-        return node
-    terms = _terms(node)
-    finite = [fill("isfinite($1::DOUBLE)", one) for one in terms]
-    test = {"class": "CONJUNCTION", "type": "CONJUNCTION_AND", "children": [call("isinf", node), *finite]}
-    return evaluating_once(fill("CASE WHEN $1 THEN error('a float is out of range') ELSE $2 END", test, node), terms)
-
-
-def _terms(node: Node) -> list[Node]:
-    is_operator = function_name(node) in _OPERATORS and node.get("postgres_kind") in {"float", "real"}
-    return [term for one in arguments(node) for term in _terms(one)] if is_operator else [node]
-
-
 RULES: Rules = {
+    "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
     "+ - * / %(_, _)": _operator,
     "div(_, _)": template("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)"),
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),

@@ -10,7 +10,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import array, read
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_of, for_each
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, unannotated
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, unannotated
 from dwd.features.sql.worker.tables.constants import function_name
 
 FREE_NUMERIC = f"DECIMAL(38,{FREE_SCALE})"
@@ -28,6 +28,10 @@ _BYTES: LiteralString = r"""CASE WHEN regexp_full_match($1, '\\x([[:xdigit:]]{2}
     WHEN contains($1, '\') THEN error('a computed bytea needs the hex format') ELSE encode($1) END"""
 _FITS: LiteralString = """CASE WHEN abs($1::DECIMAL(38, 19)::DOUBLE - $1::DOUBLE) > abs($1::DOUBLE) * 1e-14
     THEN error('a numeric has more than 19 decimals; cast to numeric(38, n) or float8') ELSE $1 END"""
+_SIGNIFICANT: LiteralString = """CASE
+    WHEN abs($1) >= $2::DOUBLE
+        THEN '#range: a numeric quotient, average or power has only 15 digits; round to fewer, or cast it to float8'
+    WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END"""
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
 
@@ -62,10 +66,13 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
     return _to_scalar(context, node, name) if name in _READ or word in _READ else None
 
 
-def significant(context: Context, node: Node) -> Node:
-    """Returns the digits of a floating-point number as text, without the last ones, which are rounding errors."""
+def significant(context: Context, node: Node, scale: int = 0) -> Node:
+    """Returns the digits of a floating-point number as text, without the last ones, which are rounding errors.
+
+    For a `numeric` whose digits do not reach `scale` decimals, it returns a text that fails the following cast.
+    """
     if context.kind(node) == "numeric":
-        return fill("CASE WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END", node)
+        return fill(_SIGNIFICANT, node, constant(f"{2**53 if scale <= 6 else 10**15}e-{scale}"))
     return call("printf", constant("%.6g" if context.kind(node) == "real" else "%.15g"), cast(node, "DOUBLE"))
 
 
@@ -98,7 +105,8 @@ def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> 
 def _to_numeric(context: Context, node: Node) -> Node | None:
     child: Node = node["child"]
     kind = context.kind(child)
-    digits = significant(context, child) if kind in {"float", "real", "numeric"} else child
+    scale = digits_of(context.type_of(node))[1] if kind == "numeric" and node["type_expr"].get("children") else 0
+    digits = significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
     if node["type_expr"].get("children"):
         return None if digits is child else node | {"child": digits}
     if isinstance(value := context.value(child), str | Decimal):

@@ -7,11 +7,10 @@ from collections import Counter
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import Kind, fold, tokens
 from dwd.features.sql.guard.tree import nodes
-from dwd.features.sql.worker.postgres.translation.arithmetic import without_overflow
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import is_whole_row, output
-from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of, operands, select
+from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
 from dwd.features.sql.worker.syntax.scopes import first_select, name_of
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
@@ -140,8 +139,20 @@ def set_operation(context: Context, node: Node) -> None:
                     items[at] = typed(context, item, kind) | {"alias": item.get("alias", "")}
 
 
+def recursive_query(context: Context, node: Node) -> None:
+    """DuckDB would round the values of each step to the scale of the first row."""
+    for first, step in zip(*(first_select(node[side])["select_list"] for side in ("left", "right")), strict=False):
+        if _has_star(first) or _has_star(step):
+            return
+        start, later = context.type_of(first), context.type_of(step)
+        has_more = later in {"FLOAT", "DOUBLE"} or digits_of(later)[1] > digits_of(start)[1]
+        if has_more and context.kind(first) in {"int", "decimal"}:
+            hint = "cast the column in both parts to one type, such as numeric(38, 6) or float8"
+            raise unsupported("a recursive query whose steps add decimals", hint)
+
+
 def format_result(context: Context) -> None:
-    """Pads char(n), writes a row as text, and checks floats for overflow."""
+    """Pads char(n), and writes a row as text."""
     query = context.tree
     orders = [order["expression"] for node in query.get("modifiers", ()) for order in node.get("orders", ())]
     for at, item in enumerate(query.get("select_list", ())):
@@ -152,8 +163,6 @@ def format_result(context: Context) -> None:
             if any(name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in orders):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
             query["select_list"][at] = output(context, bare) | name
-        elif not query.get("group_expressions") and not _has_star(item) and item.get("is_operator"):
-            query["select_list"][at] = without_overflow(context, bare) | name
 
 
 def _has_star(node: Node) -> bool:

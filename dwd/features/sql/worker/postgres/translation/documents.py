@@ -9,14 +9,47 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
 from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored
 from dwd.features.sql.worker.postgres.translation.literals import typed
-from dwd.features.sql.worker.postgres.translation.text_forms import SPACED_JSON, element_of, for_each, output
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
+from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, joined, output
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, evaluating_once, fill
 from dwd.features.sql.worker.tables.constants import function_name
 
+_EXTRACTING = ("~>", "->>", "~/>", "jsonb_extract", "jsonb_array", "jsonb_typeof")
 _ARRAY: LiteralString = "CASE WHEN json_type($1) <> 'ARRAY' THEN error('the JSON value is not an array') ELSE $1 END"
 _OBJECT: LiteralString = "CASE WHEN json_type($1) <> 'OBJECT' THEN error('the JSON value is not an object') ELSE $1 END"
 _POINTER: LiteralString = "'/' || replace(replace($1, '~', '~0'), '/', '~1')"
 _STEP: LiteralString = f"if($1 ~ '^-[0-9]+$', error('a path takes no negative index; use ->'), {_POINTER})"
+_SPACED: LiteralString = r"""
+    regexp_replace($1::VARCHAR || ',', '(?:"(?:[^"\\]|\\.)*"|[^",:])*[,:]', '\0 ', 'g')[:-3]"""
+"""Puts a space after each comma and colon of compact JSON, as `jsonb` does."""
+_WITH_LENGTHS: LiteralString = r"""list_transform(regexp_extract_all($1, '"(?:[^"\\]|\\.)*"|[^"]+'), lambda "#token":
+    CASE WHEN prefix("#token", '"') THEN printf('"%010d', strlen("#token" ->> '$')) || "#token"[2:]
+    ELSE "#token" END)"""
+_SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((?:[^"\\]|\\.)*")', '"\1', 'g')"""
+"""Shorter keys come first in `jsonb`, so each string begins with its length while DuckDB sorts the keys."""
+_AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{') THEN $1
+    WHEN contains($2::VARCHAR, $1) THEN $1 WHEN json_type(json_extract($2, $3)) = 'VARCHAR' THEN $1
+    WHEN contains($2::VARCHAR, {_SPACED}) THEN {_SPACED} WHEN $4 = 'json_extract' THEN $1
+    ELSE error('this part of a json value would lose its spaces or escapes; cast the value to jsonb') END"""
+"""DuckDB extracts compact JSON, and PostgreSQL the text as the document has it."""
+
+
+def normalized(context: Context, node: Node) -> Node:
+    """Gives a computed `jsonb` its one text, so that it prints and groups rightly. An extraction does not need that."""
+    if node.get("postgres_kind") != "jsonb" or function_name(node) == "unnest":
+        return node
+    is_extracted = any(function_name(one).startswith(_EXTRACTING) for one in context.place.parents[-1:])
+    if is_extracted or context.is_untyped(node.get("child", {})):
+        return node
+    return as_kind("jsonb", cast(_jsonb_text(node), "JSON"))
+
+
+def _is_binary(context: Context, node: Node) -> bool:
+    return context.scopes.definition(node).get("postgres_kind") == "jsonb"
+
+
+def _jsonb_text(document: Node) -> Node:
+    with_lengths = joined(fill(_WITH_LENGTHS, protected(document)), constant(""))
+    return fill(_SPACED, restored(fill(_SORTED, with_lengths)))
 
 
 def _arrow(context: Context, document: Node, key: Node) -> Node:
@@ -26,19 +59,23 @@ def _arrow(context: Context, document: Node, key: Node) -> Node:
 
 def _at_path(context: Context, document: Node, path: Node) -> Node:
     steps = for_each(cast(typed(context, path, "VARCHAR[]"), "VARCHAR[]"), fill(_STEP, element_of("VARCHAR[]")))
-    member = _extracted(context, "json_extract", document, fill("array_to_string($1, '')", steps))
-    member = as_kind("jsonb", member) if _is_binary(context, document) else member
-    return _member_text(context, member, constant("$")) if function_name(context.node) == "~/>>" else member
+    pointer = fill("array_to_string($1, '')", steps)
+    return _at_pointer(context, document, pointer, is_text=function_name(context.node) == "~/>>")
 
 
-def _is_binary(context: Context, node: Node) -> bool:
-    return context.scopes.definition(node).get("postgres_kind") == "jsonb"
+def _at_pointer(context: Context, document: Node, pointer: Node, *, is_text: bool) -> Node:
+    if not _is_binary(context, document):
+        return _extracted(context, "json_extract_string" if is_text else "json_extract", document, pointer)
+    member = _extracted(context, "json_extract", document, pointer)
+    return _unquoted(member) if is_text else as_kind("jsonb", member)
 
 
 def _extracted(context: Context, function: str, document: Node, path: Node) -> Node:
     if context.kind(document) not in {"json", "jsonb", "text"} or context.kind(path) == "array":
         return call(function, document, path)
     part = restored(call(function, protected(document, path), path))
+    if context.kind(document) == "json":
+        part = evaluating_once(fill(_AS_WRITTEN, part, document, path, constant(function)), [document, path])
     return cast(part, "JSON" if function == "json_extract" else "VARCHAR")
 
 
@@ -59,24 +96,34 @@ def _member(context: Context, function: str, document: Node, key: Node) -> Node:
 def _member_text(context: Context, document: Node, key: Node) -> Node:
     if not _is_binary(context, document) or "*" in (context.text(key) or ""):
         return _member(context, "json_extract_string", document, key)
-    sql = f"""CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT') THEN {SPACED_JSON}
+    return _unquoted(_member(context, "json_extract", document, key))
+
+
+def _unquoted(member: Node) -> Node:
+    """Returns the text of a `jsonb` value, and a string without its quotes."""
+    sql: LiteralString = """CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT') THEN $2
         WHEN json_type($1) = 'DOUBLE' THEN $1::VARCHAR ELSE ($1 ->> '$') END"""
-    return fill(sql, _member(context, "json_extract", document, key))
+    value = element_of("JSON[]")
+    return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _jsonb_text(value))))
 
 
 def _path(context: Context, document: Node, *keys: Node) -> Node | None:
     if not keys[1:] and (context.kind(keys[0]) != "text" or (context.text(keys[0]) or "$").startswith(("$", "/"))):
         return None
     path = reduce(partial(fill, "$1 || $2"), (fill(_STEP, key) for key in keys))
-    is_text = function_name(context.node).endswith("text")
-    return _extracted(context, "json_extract_string" if is_text else "json_extract", document, path)
+    return _at_pointer(context, document, path, is_text=function_name(context.node).endswith("text"))
 
 
 def _elements(context: Context, document: Node) -> Node:
-    is_text = function_name(context.node).endswith("text")
-    function = "json_extract_string" if is_text else "json_extract"
+    name = function_name(context.node)
+    is_text, is_binary = name.endswith("text"), name.startswith("jsonb")
+    function = "json_extract_string" if is_text and not is_binary else "json_extract"
     parts = call(function, protected(fill(_ARRAY, cast(document, "JSON"))), constant("$[*]"))
-    return call("unnest", for_each(parts, cast(restored(element_of("VARCHAR[]")), "VARCHAR" if is_text else "JSON")))
+    part = cast(restored(element_of("VARCHAR[]")), "JSON" if function == "json_extract" else "VARCHAR")
+    if is_binary:
+        part = _unquoted(part) if is_text else cast(_jsonb_text(part), "JSON")
+    rows = call("unnest", for_each(parts, part))
+    return as_kind("jsonb", rows) if is_binary and not is_text else rows
 
 
 def _concatenation(context: Context, *given: Node) -> Node:

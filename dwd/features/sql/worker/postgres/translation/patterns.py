@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
+from itertools import islice
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -12,6 +14,8 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, evaluatin
 from dwd.features.sql.worker.tables.constants import function_name
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
+_QUANTIFIER = re.compile(r"([*+?]|\{\d++,\d*+\})(\??)|\{\d++\}\??|" + _PIECE.pattern, re.DOTALL)
+"""Matches any piece. For a quantifier, the groups hold it and the mark that makes it non-greedy."""
 _IN_BRACKETS = re.compile(r"\\.|\[:\w+:\]", re.DOTALL)
 _MODES = re.compile(r"\A(?:\(\?\w+\))+")
 _WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?>\|\w++)++(?=\)|$)")
@@ -23,11 +27,11 @@ _ONLY_ASCII: LiteralString = r"""CASE WHEN regexp_matches($2, '\\[bB]')
     OR regexp_matches($2, '\\[wWyY]|\[:') AND regexp_matches($1, '[^\PL[:ascii:]]')
     THEN error('the word boundaries or classes of this pattern work only for ASCII; list the letters in brackets')
     ELSE $1 END"""
-_LONGEST: LiteralString = """CASE WHEN $2 > $3
-    THEN error('several alternatives of a pattern match at one place; write the longer ones first') ELSE $1 END"""
+_PREFERRED: LiteralString = """CASE WHEN $2 <> $3 THEN error('a pattern matches in several lengths at one place; '
+    || 'write longer alternatives first, and do not mix greedy and non-greedy quantifiers') ELSE $1 END"""
 _NO_ALTERNATIVES: LiteralString = r"""CASE WHEN contains(regexp_replace($1, '\\.', '', 'g'), '|')
     THEN error('a computed pattern cannot extract by alternatives; pass it as a constant or a parameter') ELSE $1 END"""
-ALTERNATIVES_MAX = 32
+ORDERS_MAX = 100
 
 
 def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
@@ -76,45 +80,88 @@ def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None
 
 
 def _extracting(context: Context, subject: Node, written: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
-    """Is `_operands` where the extent of a match counts. It fails if another order of alternatives matches more."""
+    """Is `_operands` where the extent of a match counts.
+
+    PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first.
+    The query fails if another order of alternatives, or another kind of quantifier, finds a match that is preferred.
+    """
     subject, pattern, flags = _operands(context, subject, written, flags)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
-    count = _PIECE.findall(_WORDS.sub("", context.text(written) or "")).count("|")
-    if not text and "l" not in letters and not context.is_null(written):
-        return subject, fill(_NO_ALTERNATIVES, pattern), flags
-    if not count or "l" in letters:
+    if "l" in letters or context.is_null(written):
         return subject, pattern, flags
-    if count > ALTERNATIVES_MAX:
-        raise unsupported(f"extracting by more than {ALTERNATIVES_MAX} alternatives", "use several patterns")
-    body = _MODES.sub("", text)
-    orders = dict.fromkeys(text.removesuffix(body) + _rotated(body, by) for by in range(count + 1))
-    options = context.string(letters, flags)
-    first, *others = (
-        call("regexp_extract_all", subject, context.string(one, pattern), constant(0), options) for one in orders
+    if not text:
+        return subject, fill(_NO_ALTERNATIVES, pattern), flags
+    if _WORDS.fullmatch(body := _MODES.sub("", text)):
+        return subject, pattern, flags
+    mark = "?" if _prefers_shortest(context.text(written) or "") else ""
+    uniform = _QUANTIFIER.sub(lambda one: one[1] + mark if one[1] else one[0], body)
+    variants = dict.fromkeys(
+        text.removesuffix(body) + one for one in (body, *_orders(uniform), *_with_one_non_greedy(uniform))
     )
+    if len(variants) == 1:
+        return subject, pattern, flags
+    options = context.string(letters, flags)
+    found = [
+        call("regexp_extract_all", subject, context.string(one, pattern), constant(0), options) for one in variants
+    ]
     # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
-    checked = fill(_LONGEST, subject, call("greatest", *others), first) if others else subject
+    checked = fill(_PREFERRED, subject, call("least" if mark else "greatest", *found), found[0])
     return evaluating_once(checked, [subject]), pattern, flags
 
 
-def _rotated(pattern: str, by: int) -> str:
-    """Rotates the alternatives of every group."""
-
-    def joined(alternatives: list[str]) -> str:
-        at = by % len(alternatives)
-        return "|".join(alternatives[at:] + alternatives[:at])
-
-    groups = [[""]]
-    for piece in _PIECE.findall(pattern):
-        if piece == "|":
-            groups[-1].append("")
-        elif piece == ")" and len(groups) > 1:
-            inner = joined(groups.pop())
-            groups[-1][-1] += inner + piece
+def _prefers_shortest(pattern: str) -> bool:
+    """The first quantifier decides, unless alternatives or a quantified group enclose it."""
+    groups: list[list[bool]] = [[]]
+    atom = 0
+    for piece in _QUANTIFIER.finditer(pattern):
+        if piece[0].startswith("("):
+            groups.append([])
+        elif piece[1] or piece[0] == "|":
+            groups[-1].insert(atom if piece[1] else 0, bool(piece[2]))
         else:
-            groups[-1][-1] += piece
-            groups += [[""]] if piece.startswith("(") else []
-    return "".join(map(joined, groups))
+            inner = groups.pop()[:1] if piece[0] == ")" and groups[1:] else []
+            atom = len(groups[-1])
+            groups[-1] += inner
+    return any(groups[0][:1])
+
+
+def _with_one_non_greedy(pattern: str) -> list[str]:
+    """A greedy quantifier can take what a later quantified group needs, as in a?(ab)?."""
+    greedy = [one for one in _QUANTIFIER.finditer(pattern) if one[1] and not one[2]]
+    last = max((one.start() for one in greedy if pattern[one.start() - 1] == ")"), default=0)
+    return _bounded(f"{pattern[: one.end()]}?{pattern[one.end() :]}" for one in greedy if one.end() < last - 1)
+
+
+def _orders(pattern: str) -> list[str]:
+    """Returns the pattern once for each way to choose the first alternative of every group."""
+    groups = [[[""]]]  # for each alternative of each open group, its own orders
+    for piece in ("(", *_PIECE.findall(pattern), ")"):
+        if piece == "|":
+            groups[-1].append([""])
+            continue
+        endings = [one + piece for one in _each_first(groups.pop())] if piece == ")" and groups[1:] else [piece]
+        groups[-1][-1] = _bounded(start + end for start in groups[-1][-1] for end in endings)
+        groups += [[[""]]] if piece.startswith("(") else []
+    return [pattern] if groups[1:] else [one[1:-1] for one in groups[0][0]]
+
+
+def _each_first(alternatives: list[list[str]]) -> list[str]:
+    """Words come sorted by length, and compete only if one begins another."""
+    plain = [one[0] for one in alternatives]
+    whole = "|".join(plain)
+    words = f"|{whole.lower()}" if _WORDS.fullmatch(whole) else ""
+    return _bounded(
+        "|".join([first, *plain[:at], *plain[at + 1 :]])
+        for at, orders in enumerate(alternatives)
+        for first in orders
+        if not at or words.count(f"|{first.lower()}") != 1
+    )
+
+
+def _bounded(orders: Iterable[str]) -> list[str]:
+    if len(found := list(islice(orders, ORDERS_MAX + 1))) > ORDERS_MAX:
+        raise unsupported(f"extracting by more than {ORDERS_MAX} combinations of alternatives", "use several patterns")
+    return found
 
 
 def _piece(piece: str, *, by_line: bool) -> str:

@@ -10,7 +10,6 @@ from duckdb.sqltypes import DuckDBPyType
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.worker.postgres.translation.context import Context, branches, kind_of, unsupported
-from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, mapped
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 from dwd.features.sql.worker.tables.constants import arguments, function_name
@@ -32,9 +31,6 @@ _ELEMENT: LiteralString = r"""CASE WHEN regexp_matches($1, '(?i)^$|^null$|[\s{},
     THEN '"' || regexp_replace($1, '["\\]', '\\\0', 'g') || '"' ELSE coalesce($1, 'NULL') END"""
 _FIELD: LiteralString = r"""CASE WHEN regexp_matches($1, '^$|[\s(),"\\]')
     THEN '"' || regexp_replace($1, '["\\]', '\0\0', 'g') || '"' ELSE coalesce($1, '') END"""
-SPACED_JSON: LiteralString = r"""
-    regexp_replace($1::VARCHAR || ',', '(?:"(?:[^"\\]|\\.)*"|[^",:])*[,:]', '\0 ', 'g')[:-3]"""
-"""Puts a space after each comma and colon of compact JSON, as `jsonb` does."""
 
 
 def corrections(name: str) -> tuple[tuple[str, str], ...]:
@@ -106,8 +102,6 @@ def by_type(context: Context, node: Node) -> Node:
             item = output(context, element_of(name))
             item = item if name.endswith("][]") else fill(_ELEMENT, item)
             text = fill("'{' || $1 || '}'", joined(for_each(node, item), constant(",")))
-        case "json" if context.kind(node) == "jsonb" and not context.is_untyped(node.get("child", {})):
-            text = fill(SPACED_JSON, restored(call("json", protected(node))))
         case _ if function_name(node) == "row":
             fields = (fill(_FIELD, output(context, one)) for one in arguments(node))
             text = fill("'(' || $1 || ')'", call("concat_ws", constant(","), *fields))

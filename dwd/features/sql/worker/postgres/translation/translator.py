@@ -29,12 +29,14 @@ from dwd.features.sql.worker.postgres.translation.casts import translate_cast
 from dwd.features.sql.worker.postgres.translation.columns import (
     ColumnNames,
     format_result,
+    recursive_query,
     set_operation,
     table_function,
 )
 from dwd.features.sql.worker.postgres.translation.comparisons import comparison, null_test
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands, coerce_values, literal
+from dwd.features.sql.worker.postgres.translation.overflow import without_overflow
 from dwd.features.sql.worker.postgres.translation.stars import expand_stars
 from dwd.features.sql.worker.syntax.expressions import constant, evaluating_once, mapped, operands, printed, unannotated
 from dwd.features.sql.worker.tables.constants import arguments, function_name
@@ -69,6 +71,7 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
                 error.fields["position"] = position(node["query_location"])
             raise
     format_result(context)
+    context.tree = without_overflow(context.tree)
     text = printed(connection, context.tree)
     tree, names = context.confirmed(text)
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
@@ -88,7 +91,8 @@ def _translate(context: Context, node: Node) -> None:
         alias = context.node.pop("alias", "")
         if new := rule(context, context.node):
             if "class" in new:
-                new = evaluating_once(new, _values(context.node)) | {"origin": node.get("query_location")}
+                new = documents.normalized(context, evaluating_once(new, _values(context.node)))
+                new = new | {"origin": node.get("query_location")}
             new = new | ({"alias": alias} if alias else {})
             node.clear()
             node.update(new)
@@ -166,6 +170,7 @@ _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     "SELECT_NODE": expand_stars,
     "EXPRESSION_LIST": coerce_values,
     "TABLE_FUNCTION": table_function,
+    "RECURSIVE_CTE_NODE": recursive_query,
     "SET_OPERATION_NODE": set_operation,
     **dict.fromkeys(("FUNCTION", "WINDOW"), _call),
     **dict.fromkeys(("ARRAY_EXTRACT", "ARRAY_SLICE"), arrays.subscript),
