@@ -8,6 +8,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.node.config.document import document
 from tools import alerts, metrics, prometheus_rules, settings, sql_tables, versions
 from tools.commands import reference

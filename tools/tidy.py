@@ -106,7 +106,7 @@ def traces(name: str, text: str) -> Iterator[str]:
 def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
     """What holds in the product's own code."""
     lines = text.count("\n")
-    if lines > MODULE_LINES_MAX:
+    if lines > MODULE_LINES_MAX and not is_table(tree):
         yield f"{name}:1: {lines} lines, at most {MODULE_LINES_MAX}: split it by message, verb or phase"
     if Path(name).name == "__init__.py" and name not in WITH_FINDER:
         yield from docstring_only(name, tree)
@@ -127,6 +127,12 @@ def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
             case _:
                 pass
     yield from unfinished(name, text)
+
+
+def is_table(tree: ast.Module) -> bool:
+    """Whether a module only declares values and types. Together its functions may be as long as one."""
+    functions = (node for node in walked(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
+    return sum((node.end_lineno or node.lineno) - node.lineno + 1 for node in functions) <= FUNCTION_LINES_MAX
 
 
 def docstring_only(name: str, tree: ast.Module) -> Iterator[str]:

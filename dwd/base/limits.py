@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
-from dwd.base.units import KIB, MIB, TIB
+from dwd.base.units import GIB, KIB, MIB, TIB
 
 COMMAND_BYTES_MAX = 1 * MIB
 """A command in the log, encoded."""
@@ -38,3 +38,8 @@ if not INLINE_BYTES_DEFAULT <= INLINE_BYTES_MAX < COMMAND_BYTES_MAX:
     raise InvariantViolation("inline objects must fit a command")
 if not COMMAND_BYTES_MAX < PACKED_BLOCK_BYTES_MAX < MESSAGE_BYTES_MAX:
     raise InvariantViolation("a block and a command must fit one message")
+
+
+def reserve_of(total: int) -> int:
+    """Returns the bytes of the data disk that stay free for the Raft groups and their logs."""
+    return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from itertools import pairwise
 
+import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.base.work import Work
 from dwd.features.alerting.channels.core.channel import Channel, Kind
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance

@@ -6,10 +6,11 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 
-from dwd.api.admin.settings.catalogue import PORTABLE
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import ClusterId, JobId, NodeId
+from dwd.features.backup import wiring
 from dwd.features.backup.context import DrContext
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.state import Part
@@ -18,9 +19,12 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.clock import SystemRng
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.observability.health import Health
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
+from tests.fakes.features import FakeContext
 from tests.fakes.meta_nodes import CLOCK, CLUSTER, soon
 from tests.fakes.object_node import ObjectNode, object_node
 
@@ -37,12 +41,12 @@ class DrNode:
     workers: WorkerRunner
 
     async def start(self, kind: str, /, **arguments: str) -> JobId:
-        book = self.parts.jobs()
+        book = self.parts.jobs
         return (await book.start(kind, arguments, agreed="", force=False, asked_by="operator/op", deadline=soon()))[0]
 
     async def ended(self, job: JobId) -> JobRow:
         """Returns the job once it is over, however it ended."""
-        rows = [row async for row in self.parts.jobs().watch(job, deadline=self.parts.deadline(JOB_SECONDS))]
+        rows = [row async for row in self.parts.jobs.watch(job, deadline=self.parts.deadline(JOB_SECONDS))]
         assert rows[-1].over, rows[-1]
         return rows[-1]
 
@@ -64,19 +68,21 @@ async def dr_node(
         Tasks("dr", lambda _, e: failures.append(e)) as tasks,
     ):
         meta, rng = node.meta, SystemRng()
+        portable = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)
         parts = DrContext(
-            portable=PORTABLE,
-            local=frozenset(CATALOGUE) - PORTABLE,
+            portable=portable,
+            local=frozenset(CATALOGUE) - portable,
             cluster=cluster,
             node=NodeId(1),
             objects=node.context,
             ring=node.ring,
             remotes=Remotes(meta=meta, ring=node.ring, clock=CLOCK, rng=rng),
             scratch=root / "scratch",
-            jobs=lambda: book,
+            jobs=JobStore(meta=meta, kinds=(), clock=CLOCK),
         )
         kinds = tuple(kinds_of(parts))
-        book: JobStore = JobStore(meta=meta, kinds=kinds, clock=CLOCK)
+        for kind in kinds:
+            parts.jobs.add(kind)
         workers = WorkerRunner(tasks, CLOCK, rng)
         runner = JobRunner(node=parts.node, meta=meta, kinds=kinds, tasks=tasks, clock=CLOCK, rng=rng)
         workers.add(runner, pace=PACE_FULL)
@@ -87,3 +93,12 @@ async def dr_node(
             await tasks.close()
             await parts.remotes.close()
     assert not failures
+
+
+def backup_kinds(parts):
+    """Starts the backup feature as a node does, and returns its job kinds."""
+    components = {wiring.dr_context: parts, JobRunner: SimpleNamespace()}
+    paths = Paths(identity=parts.scratch, data=parts.scratch)
+    context = FakeContext(meta=parts.meta, health=Health(), paths=paths, components=components)
+    wiring.start(context)
+    return wiring.job_kinds(context)

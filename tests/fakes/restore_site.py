@@ -19,17 +19,15 @@ from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.repository import create_repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.restore.history import Proof, record_of
-from dwd.features.backup.restore.wiring import restore_kinds
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
 from dwd.meta.jobs.kinds import JobKind
 from dwd.meta.jobs.leased import LeasedJob
-from dwd.node.dr.backup import backup_kinds
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.values import Caller, ObjectInfo
-from tests.fakes.dr_node import DrNode
+from tests.fakes.dr_node import DrNode, backup_kinds
 from tests.fakes.meta_nodes import soon
 from tests.fakes.waiting import until
 
@@ -37,7 +35,7 @@ OWNER = Caller(user="u", access_key="k", admin=True)
 
 
 def kinds_of(parts: DrContext) -> tuple[JobKind, ...]:
-    return (*backup_kinds(parts), *restore_kinds(parts))
+    return backup_kinds(parts)
 
 
 class Site:
@@ -86,7 +84,7 @@ class Site:
         assert row.state is JobState.DONE, row.error
 
     async def plan(self, **arguments: str) -> str:
-        plan, _ = await self.parts.jobs().plan("backup.restore", {"repo": "vault", **arguments}, force=False)
+        plan, _ = await self.parts.jobs.plan("backup.restore", {"repo": "vault", **arguments}, force=False)
         return "\n".join(plan.estimates)
 
     async def start(self, **arguments: str) -> JobId:

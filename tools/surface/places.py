@@ -25,7 +25,7 @@ class Place(Enum):
     BASE_ERROR = ("dwd.base.errors:DwError",)
     NODE_SETTINGS = ("dwd.config.settings:Settings",)
     RENAMINGS = ("dwd.upgrade.offline.catalogue:OFFLINE",)
-    CLUSTER_SETTINGS = ("dwd.admin.settings.catalogue:CATALOGUE",)
+    CLUSTER_SETTINGS = ("dwd.api.plugins.registry:CATALOGUE", "dwd.admin.settings.catalogue:CATALOGUE")
     S3_OPERATIONS = ("dwd.gateway.core.routing:Operation",)
     REST_OPERATION = ("dwd.rest.core.operations:Operation",)
     PROBES = ("dwd.rest.probes:probes",)
@@ -34,11 +34,12 @@ class Place(Enum):
     PROMETHEUS_NAME = ("dwd.observability.naming:prometheus_name",)
     STANDARD_METRICS = ("dwd.runtime.process_metrics:_standard_metrics",)
     FIRST_SCRAPE = ("dwd.observability.export:render_metrics",)
-    ALERTS = ("dwd.alerting.rules.table:RULES",)
+    ALERTS = ("dwd.features.alerting.rules.table:all_rules", "dwd.alerting.rules.table:RULES")
     SQL_TABLES = ("dwd.sql.core.tables:TABLES",)
 
     def get(self) -> Any:
         """Returns what is defined there, or None in a release that lacks it."""
+        imported("dwd.node.features")  # it registers what the features declare
         for place in self.value:
             module, _, name = place.partition(":")
             if (found := getattr(imported(module), name, None)) is not None:

@@ -26,7 +26,8 @@ def lines(sources: Sources) -> Iterator[str]:
             yield f"setting {setting.name} per {setting.per}"
     # Names that end in "Setting" are not of the S3 API. They stand for whatever is answered with a default.
     yield from (f"s3 {one.value}" for one in Place.S3_OPERATIONS.get() if not one.value.endswith("Setting"))
-    yield from (f"alert {rule.name}" for rule in Place.ALERTS.get() or ())
+    rules = Place.ALERTS.get() or ()
+    yield from (f"alert {rule.name}" for rule in (rules() if callable(rules) else rules))
     for table in Place.SQL_TABLES.get() or ():
         yield from (f"sql {table.name}.{column.name}" for column in table.columns)
 

@@ -240,6 +240,7 @@ def _verdict(found: pb.RunbookRun) -> str:
 
 def _linted(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
     if here:
+        import dwd.node.features  # noqa: F401 - it registers what the features declare
         from dwd.features.runbooks.api.lint import linted
 
         found = linted(_choice(runbook))

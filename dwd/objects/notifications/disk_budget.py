@@ -11,9 +11,9 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.limits import reserve_of
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.units import MIB
-from dwd.features.audit.recording.core.space import reserve_of
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.records import Records

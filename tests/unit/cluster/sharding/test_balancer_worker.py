@@ -49,9 +49,7 @@ class Steered:
         kind: Any = self
         jobs = JobStore(meta=self.meta, kinds=[kind], clock=self.clock)
         self.store = books.BalancerStore(self.meta, self.clock)
-        self.worker = BalancerWorker(
-            meta=self.meta, survey=self.survey, store=self.store, jobs=lambda: jobs, clock=self.clock
-        )
+        self.worker = BalancerWorker(meta=self.meta, survey=self.survey, store=self.store, jobs=jobs, clock=self.clock)
 
     async def tell(self, _node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
         return await self.gauges.tell(groups, keys=keys)

@@ -32,7 +32,7 @@ async def test_clients_are_moved_back_only_when_the_drill_moved_them(
 
             for by, stays in (("drill/j1", False), ("operator/op", True)):
                 await injections(node.parts).put("j1", Injection(job=drill, what="moved", region="eu"))
-                job, _ = await node.parts.jobs().start(
+                job, _ = await node.parts.jobs.start(
                     "region.failover",
                     {"region": "eu", "to": "us"},
                     agreed="",

@@ -120,7 +120,7 @@ async def test_report_and_verdict_follow_from_proof_and_objectives(stage: Stage)
 
 
 async def test_drill_is_refused_with_the_reason_when_it_is_unsafe_or_misspelt(stage: Stage) -> None:
-    plan = stage.node.parts.jobs().plan
+    plan = stage.node.parts.jobs.plan
     with pytest.raises(NotFound):
         await plan(KIND, {"scenario": "flood"}, force=False)
     with pytest.raises(InvalidArgument, match="identity"):
@@ -153,7 +153,7 @@ async def test_janitor_undoes_only_when_the_drill_does_not_run(stage: Stage) -> 
     job, janitor = await stage.hanging(), cleanup.Janitor(stage.node.parts)
     await janitor.work()
     assert not await stage.is_clean()
-    await stage.node.parts.jobs().ask(job, JobWish.PAUSE, deadline=soon())
+    await stage.node.parts.jobs.ask(job, JobWish.PAUSE, deadline=soon())
     await janitor.work()
     assert await stage.is_clean()
 

@@ -14,10 +14,10 @@ import pytest
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import stamp_ms, stamp_of
+from dwd.base.limits import reserve_of
 from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
-from dwd.features.audit.recording.core.space import reserve_of
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions

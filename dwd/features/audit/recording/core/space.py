@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from dwd.base.units import GIB, MIB, format_bytes
+from dwd.base.limits import reserve_of
+from dwd.base.units import format_bytes
 
 ANONYMOUS_SHARE = 0.8
 """Anonymous requests may use so much of the quota. They can thus never lock known callers out of a bucket."""
@@ -38,11 +39,6 @@ class Shortage:
     limit: int = 0
     reason: str = ""
     voters: int = 1
-
-
-def reserve_of(total: int) -> int:
-    """Returns the free bytes that are kept for control, the shards and their logs."""
-    return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))
 
 
 def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:

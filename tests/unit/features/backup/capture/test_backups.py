@@ -38,7 +38,6 @@ from dwd.meta.jobs.leased import LeasedJob
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.records import Records
 from dwd.net.keys.data_keys import decode_key_envelope, new_named_key, stream_cipher
-from dwd.node.dr.backup import backup_kinds
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.packing import PackedBlock
 from dwd.objects.core.ranges import RangeRequest
@@ -46,7 +45,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.runtime.pacing import PACE_FULL
-from tests.fakes.dr_node import DrNode, dr_node
+from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import USER, later
 from tests.fakes.waiting import PATIENCE_SECONDS

@@ -24,12 +24,10 @@ from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.jobs.runner import JobRunner
-from dwd.node.dr.backup import backup_kinds
-from dwd.node.dr.upkeep import upkeep_kinds
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import repositories_pb2 as pb
-from tests.fakes.dr_node import DrNode, dr_node
+from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
 from tests.fakes.meta_nodes import soon
 from tests.fakes.regions import USER
 
@@ -118,7 +116,7 @@ async def keep(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     monkeypatch.setattr(repositories, "peer_of", lambda _: "ann")
     monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.01)
     monkeypatch.setattr(prune_job, "WAIT_SECONDS", 0.02)
-    async with dr_node(tmp_path / "node", lambda parts: (*backup_kinds(parts), *upkeep_kinds(parts))) as node:
+    async with dr_node(tmp_path / "node", backup_kinds) as node:
         made = Keep(node, tmp_path / "repo")
         await made.call("AddRepository", location=str(made.directory), recipients=[made.identity.recipient])
         await node.node.service.create_bucket(USER, BUCKET, deadline=soon())

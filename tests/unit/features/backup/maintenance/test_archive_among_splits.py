@@ -146,7 +146,7 @@ async def archive_until_the_next_backup(keep: Keep, patch: pytest.MonkeyPatch) -
     before = len(keep.files("manifests"))
     patch.setattr(Archiver, "idle_seconds", 0.02)
     keep.node.workers.add(Archiver(keep.parts), pace=PACE_FULL)
-    await until(lambda: len(keep.files("manifests")) > before and not keep.parts.jobs().live())
+    await until(lambda: len(keep.files("manifests")) > before and not keep.parts.jobs.live())
     return (await (await keep.reader()).manifests())[-1].cut
 
 

@@ -54,7 +54,7 @@ async def alarms(keep: Keep) -> tuple[str, bool]:
 
 
 def is_waiting(keep: Keep) -> bool:
-    return any("no space left" in row.blocker for row in keep.parts.jobs().live())
+    return any("no space left" in row.blocker for row in keep.parts.jobs.live())
 
 
 async def test_run_asks_for_a_prune_and_ends_when_no_byte_is_free(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -78,7 +78,7 @@ async def test_waiting_run_alarms_and_keeps_its_work_through_a_prune(
         job = await keep.node.start("backup.run", policy="p")
         await until(lambda: is_waiting(keep))
         said, raised = await alarms(keep)
-        assert ("no space left" in said, raised, len(keep.parts.jobs().live())) == (True, True, 1)
+        assert ("no space left" in said, raised, len(keep.parts.jobs.live())) == (True, True, 1)
         saved = keep.files("packs")
         await keep.done("backup.prune", repo="r")
         assert keep.files("packs") == saved != []

@@ -42,7 +42,7 @@ async def needed(keep: Keep, backup: str) -> set[str]:
 
 async def hold(keep: Keep, backup: str, **how: Any) -> str:
     assert (await keep.call("HoldBackup", backup=backup, **how)).job
-    (job,) = (await keep.parts.jobs().page(over=True, limit=1, deadline=soon())).jobs
+    (job,) = (await keep.parts.jobs.page(over=True, limit=1, deadline=soon())).jobs
     return (await keep.node.ended(job.job)).result
 
 
@@ -70,7 +70,7 @@ async def test_prune_passes_on_what_the_target_was_not_told(keep: Keep, monkeypa
     assert not (await keep.call("HoldBackup", backup="b1", reason="case 7")).job
     held, first = give_object_lock(monkeypatch), await needed(keep, "b1")
     await keep.done("backup.prune", repo="r")
-    await until(lambda: held == first and not keep.parts.jobs().live())
+    await until(lambda: held == first and not keep.parts.jobs.live())
     keep.files("holds")[0].unlink()
     await keep.done("backup.prune", repo="r")
     await until(lambda: not keep.files("locks"))
@@ -88,9 +88,9 @@ async def test_hold_is_passed_on_again_when_its_job_failed(
         await hold(keep, "b1", reason="case 7")
     for _ in range(2):
         await keep.done(upkeep, repo="r")
-        await until(lambda: not keep.parts.jobs().live())
+        await until(lambda: not keep.parts.jobs.live())
         assert held == await needed(keep, "b1")
-    assert len((await keep.parts.jobs().page(over=True, kind="backup.lock", limit=9, deadline=soon())).jobs) == 2
+    assert len((await keep.parts.jobs.page(over=True, kind="backup.lock", limit=9, deadline=soon())).jobs) == 2
 
 
 @pytest.mark.parametrize("backup", ["", "7", "b", "b-1", "b" + "9" * 11])

@@ -109,7 +109,7 @@ async def test_a_prune_waits_for_a_run_and_heeds_a_hold_set_meanwhile(
         run = group.create_task(keep.back_up("a"))
         await until(reached.is_set)
         group.create_task(keep.done("backup.prune", repo="r"))
-        await until(lambda: any("uses repository" in row.blocker for row in keep.parts.jobs().live()))
+        await until(lambda: any("uses repository" in row.blocker for row in keep.parts.jobs.live()))
         await keep.call("HoldBackup", backup="b1", reason="case 7")
         go.set()
     assert await keep.restorable() == [stamps[0], stamps[2], run.result()]
@@ -145,7 +145,7 @@ async def test_nothing_is_removed_when_what_stays_is_not_whole(keep: Keep, monke
 
 async def test_force_spares_the_files_of_a_held_backup_when_its_manifest_is_lost(keep: Keep) -> None:
     async def packs_after_force() -> int:
-        book = keep.parts.jobs()
+        book = keep.parts.jobs
         job, _ = await book.start("backup.prune", {"repo": "r"}, agreed="", force=True, asked_by="op", deadline=soon())
         await keep.node.ended(job)
         return len(keep.files("packs"))
@@ -194,7 +194,7 @@ async def test_archive_goes_on_when_a_directory_keeps_end_markers(keep: Keep, mo
 
 async def test_plan_says_so_when_what_stays_was_never_read_back(keep: Keep) -> None:
     async def said() -> str:
-        return "".join((await keep.parts.jobs().plan("backup.prune", {"repo": "r"}, force=False))[0].estimates)
+        return "".join((await keep.parts.jobs.plan("backup.prune", {"repo": "r"}, force=False))[0].estimates)
 
     for _ in range(2):
         await keep.back_up("a")

@@ -142,7 +142,7 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     assert (sink.value.endpoint, sink.value.cursor.next, sinks.secret(sink)) == (SINK.endpoint, 1, "token")
     assert [(kept.name, kept.value.read_only) async for kept in repos(new.parts).each()] == [("vault", False)]
     assert [kept.name async for kept in schedules(new.parts).each()] == ["backup/all"]
-    (first,) = (await new.parts.jobs().page(over=True, kind="backup.run", limit=9, deadline=soon())).jobs
+    (first,) = (await new.parts.jobs.page(over=True, kind="backup.run", limit=9, deadline=soon())).jobs
     assert (await new.node.ended(first.job)).state is JobState.DONE
     assert not list(progress.status_lines(new.parts))
     assert (await lost.node.run("backup.run", policy="all")).error_code == "repository.not_owner"
