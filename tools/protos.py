@@ -24,7 +24,7 @@ from grpc_tools import _proto, protoc
 ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ROOT / "proto"
 TARGET = ROOT / "dwd" / "pb"
-COMMENTED = "dwd/api/admin/"
+COMMENTED = "dwd/admin/"
 SYNTAX = [descriptor_pb2.FileDescriptorProto.SYNTAX_FIELD_NUMBER]
 """Where the first comment of a file stands."""
 DOCSTRING = '"""Generated from proto/ by `make proto`; do not edit."""\n'

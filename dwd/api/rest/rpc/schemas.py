@@ -50,7 +50,7 @@ def field_schema(field: FieldDescriptor) -> Schema:
 
 def comment(name: str) -> str:
     """What the comment of a file, service, method, message or field says, as a sentence."""
-    said: str = COMMENTS.get(name, "")
+    said = COMMENTS.get(name, "")
     return said[:1].upper() + said[1:] + ("" if not said or said.endswith((".", "!", "?")) else ".")
 
 
