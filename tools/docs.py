@@ -10,7 +10,7 @@ from pathlib import Path
 
 import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.node.config.document import document
-from tools import alerts, metrics, prometheus_rules, settings, sql_tables, versions
+from tools import alerts, metrics, prometheus_rules, rights, settings, sql_tables, versions
 from tools.commands import reference
 from tools.pages import found
 
@@ -25,6 +25,7 @@ def documents() -> dict[Path, str]:
         ROOT / "docs" / "alerts.md": alerts.reference(),
         ROOT / "docs" / "commands.md": reference(),
         ROOT / "docs" / "metrics.md": metrics.reference(),
+        ROOT / "docs" / "rights.md": rights.reference(),
         ROOT / "docs" / "settings.md": settings.reference(),
         ROOT / "docs" / "sql-tables.md": sql_tables.reference(),
         ROOT / "docs" / "versions.md": versions.reference(),

@@ -20,18 +20,18 @@ ROOT = Path(__file__).resolve().parents[2]
 MODULES = (
     "raft/core/[a-z]*.py",
     "raft/rpc/??code.py",
-    "journal/frames.py",
-    "journal/appender.py",
-    "rpc/exchange/core/bundles.py",
-    "rpc/exchange/core/outbox.py",
+    "runtime/journal/frames.py",
+    "runtime/journal/appender.py",
+    "net/rpc/exchange/core/batches.py",
+    "net/rpc/exchange/core/outbox.py",
     "meta/codec.py",
     "meta/core/sessions.py",
     "meta/core/shard/objects.py",
     "meta/core/shard/put.py",
     "meta/store/row_hash.py",
-    "gateway/core/head.py",
-    "gateway/core/object_headers.py",
-    "gateway/core/sigv4.py",
+    "api/s3/core/head.py",
+    "api/s3/core/object_headers.py",
+    "api/s3/core/sigv4.py",
 )
 
 

@@ -38,6 +38,11 @@ def keep(commit: str, source: Path) -> None:
     kept.mkdir(exist_ok=True)
     if not (kept / SURFACE).exists():
         (kept / SURFACE).write_bytes(lzma.compress(_python("-m", "tools.surface", str(source), cwd=ROOT).encode()))
+    if not (kept / "modules.txt").exists():
+        paths = sorted(path.relative_to(source).with_suffix("") for path in source.glob("dw*/**/*.py"))
+        (kept / "modules.txt").write_text(
+            "".join(".".join(one.parts).removesuffix(".__init__") + "\n" for one in paths)
+        )
     known = {path.read_bytes() for path in kept_examples()}
     for example in source.glob("examples/[a-z]*.py"):
         if example.read_bytes() not in known:

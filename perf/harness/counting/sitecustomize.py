@@ -16,6 +16,7 @@ import sys
 import threading
 from collections import Counter
 from contextlib import ExitStack
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +24,8 @@ FOLDER, ORDER = "COUNTS_FOLDER", "order"
 SIGNAL = signal.SIGUSR1
 OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
 """What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
-WATCH = "dwd.net.rpc.exchange.watch"
+WATCH = "dwd.rpc.exchange.watch"
+"""The former path, which older trees have too."""
 """Every message of an exchange passes its `StallWatch.write`, whether gRPC or a socket carries it."""
 _PR_SET_NAME = 15
 _NAME_BYTES = 15
@@ -52,7 +54,7 @@ class Counting:
         self._counts = Counter(dict.fromkeys((*OF_THE_LOOP.values(), "messages", "bytes sent"), 0))
         for method, what in OF_THE_LOOP.items():
             self._count_calls(type(asyncio.get_running_loop()), method, what)
-        self._count_calls(sys.modules[WATCH].StallWatch, "write", "messages")
+        self._count_calls(import_module(WATCH).StallWatch, "write", "messages")
         before = statements()
         self._ending.callback(lambda: self._counts.update(SQL=(statements() - before).total()))
 

@@ -1,0 +1,1 @@
+"""An example feature: it warns about buckets that keep no versions."""

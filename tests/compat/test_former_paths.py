@@ -1,0 +1,48 @@
+"""Every module path of a kept release still imports, and the tree itself uses none of the former ones."""
+
+import re
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from dwd.base.former_paths import current_path
+
+ROOT = Path(__file__).parents[2]
+MODULES = sorted({name for path in ROOT.glob("tests/compat/kept/*/modules.txt") for name in path.read_text().split()})
+IMPORT_ALL = """
+import importlib, sys
+for name in sys.argv[1:]:
+    importlib.import_module(name)
+ours = {module for name, module in sys.modules.items() if name.startswith("dw") and hasattr(module, "__file__")}
+print(len(ours) - len({module.__file__ for module in ours}), "loaded twice")
+"""
+
+
+@pytest.mark.slow
+def test_every_released_module_imports():
+    names = [name for name in MODULES if not name.endswith("__main__")]
+    ran = subprocess.run([sys.executable, "-c", IMPORT_ALL, *names], capture_output=True, text=True, check=False)
+    assert (len(names) > 2000, ran.stdout) == (True, "0 loaded twice\n"), ran.stderr
+
+
+def test_former_path_gives_the_same_module_with_its_former_names():
+    former, current = import_module("dwd.geo.courier"), import_module("dwd.regions.replication.object_replicator")
+    assert former is current
+    assert former.Courier is current.ObjectReplicator
+    assert current.__spec__.name == current.__name__
+
+
+@pytest.mark.parametrize("name", ["dwd.nothing", "dwd.geo.nothing", "dwd.geo.courier.nothing"])
+def test_path_that_never_existed_is_not_found(name):
+    with pytest.raises(ModuleNotFoundError, match=name):
+        import_module(name)
+
+
+def test_tree_imports_by_current_paths():
+    paths = (path for folder in ("dwd", "dwctl", "tests", "examples") for path in (ROOT / folder).rglob("*.py"))
+    found = ((path, re.findall(r"^ *from (dw[\w.]+) import", path.read_text(), re.MULTILINE)) for path in paths)
+    former = [(path.name, name) for path, names in found for name in names if current_path(name) != name]
+    assert former == [("standby.py", "dwd.config.load")], "release 1.0 runs that one"

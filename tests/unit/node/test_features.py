@@ -1,0 +1,86 @@
+"""The declarations of the features, and how a node loads them."""
+
+import asyncio
+from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import dwd.features
+from dwd.api.plugins import registry
+from dwd.api.plugins.feature import Feature, WorkerSpec
+from dwd.base import version
+from dwd.base.errors import InvariantViolation, Unavailable
+from dwd.node.feature_host import LazyWorker
+from dwd.node.features import FEATURES
+from dwd.runtime import lazy
+from dwd.runtime.worker import Progress
+from tests.fakes.features import FakeContext
+
+
+def test_every_folder_of_features_is_listed():
+    folders = {path.parent.name for path in Path(dwd.features.__file__).parent.glob("*/__init__.py")}
+    assert {feature.name for feature in FEATURES} == folders
+
+
+@pytest.mark.parametrize("feature", registry.REGISTERED.values(), ids=registry.REGISTERED)
+def test_every_reference_resolves(feature):
+    functions = [feature.start, *(one.build for one in (*feature.services, *feature.jobs, *feature.workers))]
+    functions += (check for job in feature.jobs for check in (job.check_start, job.check_change))
+    assert all(callable(lazy.load_now(reference)) for reference in functions if reference)
+    assert all(lazy.load_now(one.reference) for one in feature.extensions)
+    for service in feature.services:
+        assert set(service.access) == set(registry.service_descriptor(service.name).methods_by_name)
+
+
+@pytest.mark.parametrize(
+    ("feature", "complaint"),
+    [(Feature(name="sql"), "declared twice"), (Feature(name="new", needs=("later",)), "must come after later")],
+)
+def test_wrong_declaration_is_refused(feature, complaint):
+    with pytest.raises(InvariantViolation, match=complaint):
+        registry.register(feature)
+
+
+def test_nothing_is_loaded_when_another_release_was_installed(monkeypatch, tmp_path):
+    (tmp_path / "late_module.py").write_text("VALUE = 7")
+    monkeypatch.syspath_prepend(tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr(version, "VERSION", "0.0.1")
+        with pytest.raises(Unavailable, match="another release"):
+            lazy.load_now("late_module:VALUE")
+    assert lazy.load_now("late_module:VALUE") == 7
+
+
+async def busy():
+    return Progress.BUSY
+
+
+async def workers(context):
+    context.builds += 1
+    await asyncio.sleep(0)
+    if context.builds == context.failing_build:
+        raise Unavailable("test.not_yet", "not yet")
+    return [SimpleNamespace(name="w", idle_seconds=3, work=busy)]
+
+
+def lazy_worker(*, in_use, failing_build=0):
+    meta = SimpleNamespace(view=SimpleNamespace(topology_or_none=object))
+    context = FakeContext(meta=meta, in_use=in_use, builds=0, failing_build=failing_build)
+    return context, LazyWorker(WorkerSpec("w", f"{__name__}:workers", when=lambda it: it.in_use), context)
+
+
+async def test_worker_is_built_when_its_condition_first_holds_and_then_stays():
+    context, worker = lazy_worker(in_use=False)
+    assert (await worker.work(), context.builds) == (Progress.IDLE, 0)
+    for context.in_use in (True, False):
+        assert (await worker.work(), worker.idle_seconds, context.builds) == (Progress.BUSY, 3, 1)
+
+
+async def test_failed_build_is_repeated_once_for_concurrent_callers():
+    context, worker = lazy_worker(in_use=True, failing_build=1)
+    with suppress(Unavailable):
+        await worker.work()
+    assert await asyncio.gather(worker.work(), worker.work()) == [Progress.BUSY] * 2
+    assert context.builds == 2
