@@ -33,7 +33,7 @@ GOLDEN = Path(__file__).parent / "testdata" / "dwctl"
 SOURCE = Path(dwctl.__file__).parent
 UNSHOWN = {
     "commands/context.py:list_",
-    "commands/dr/offline.py:list_backups",
+    "commands/features/backup/offline.py:list_backups",
     "dev/commands.py:status",
     "dev/link_commands.py:_show",
 }

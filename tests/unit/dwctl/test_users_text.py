@@ -51,7 +51,7 @@ def test_only_the_sink_writes_to_the_terminal() -> None:
     source = Path(dwctl.__file__).parent
     writes = re.compile(r"std(out|err)\.(write|buffer)|Console\(|print_styled\(|echo\(|from_markup|from_ansi")
     writers = {str(path.relative_to(source)) for path in source.rglob("*.py") if writes.search(path.read_text())}
-    assert writers == {"output.py", "rich_console.py", "cmdline/running.py"}
+    assert writers == {"output.py", "rich_console.py", "cmdline/dispatch.py"}
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ def test_pages_of_this_repository_are_sound() -> None:
 def tree(tmp_path: Path) -> Path:
     files = {
         "dwd/__init__.py": "",
-        "dwd/api/s3/server.py": SERVER,
+        "dwd/gateway/server.py": SERVER,
         "docs/other.md": "",
         "docs/adr/0001.md": "`dwd.gone`\n",
     }
@@ -48,10 +48,10 @@ def faults(tree: Path, text: str, page: str = "docs/page.md") -> list[str]:
 @pytest.mark.parametrize(
     "text",
     [
-        "`dwd.gateway` and `dwd.api.s3.server`, then dwd.gateway.server.",
+        "`dwd.gateway` and `dwd.gateway.server`, then dwd.gateway.server.",
         "`dwd.gateway.server.Server.serve`, `dwd.gateway.server.LIMIT`",
         "the metric `dwd.sent.bytes`, the files `dwd.toml` and data/n1/dwd.log",
-        "`dwd/api/s3/server.py`, `dwd/{gateway,gateway/server.py}`, `dwd/*/server.py`, `gateway/server.py`",
+        "`dwd/gateway/server.py`, `dwd/{gateway,gateway/server.py}`, `dwd/*/server.py`, `gateway/server.py`",
         "[there](other.md), [there](other.md#part), [elsewhere](https://example.org/none)",
         "x" * 120,
     ],

@@ -43,9 +43,13 @@ def test_nothing_is_found_when_the_tree_is_tidy(tmp_path: Path) -> None:
 
 
 def test_module_is_found_when_longer_than_allowed(tmp_path: Path) -> None:
-    body = DOC + "\n" * (tidy.MODULE_LINES_MAX - 1)
+    body = DOC + "def work(): ...\n" * (tidy.MODULE_LINES_MAX - 1)
     assert breaches(tmp_path, USED | {"dwd/base/thing.py": body}) == []
     assert "401 lines" in only(tmp_path, body + "\n")
+
+
+def test_table_may_be_longer_than_other_modules(tmp_path: Path) -> None:
+    assert breaches(tmp_path, USED | {"dwd/base/thing.py": DOC + "ROW = 1\n" * tidy.MODULE_LINES_MAX}) == []
 
 
 def test_function_is_found_when_longer_than_allowed(tmp_path: Path) -> None:
@@ -77,8 +81,8 @@ def test_code_rules_do_not_hold_when_outside_the_hand_written_product(tmp_path: 
 
 
 def test_initialiser_is_found_when_it_holds_more_than_a_docstring(tmp_path: Path) -> None:
-    assert "docstring and nothing else" in only(tmp_path, DOC + "import os\n", "dwd/__init__.py")
-    assert "docstring and nothing else" in only(tmp_path, "", "dwd/__init__.py")
+    assert "docstring and nothing else" in only(tmp_path, DOC + "import os\n", "dwd/base/__init__.py")
+    assert "docstring and nothing else" in only(tmp_path, "", "dwd/base/__init__.py")
 
 
 def test_module_is_dead_when_only_tests_import_it(tmp_path: Path) -> None:

@@ -45,7 +45,7 @@ async def test_objects_follow_two_moves_of_which_their_regions_hear_at_once(tmp_
 async def test_a_region_that_has_just_joined_takes_a_bucket_over(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, level: str
 ) -> None:
-    feed = held_back(monkeypatch, "follow")
+    feed = held_back(monkeypatch, "send_feed")
     async with clusters(tmp_path, "eu", "us") as made:
         eu, us = made.sites
         await eu.objects.create_bucket(USER, BUCKET, deadline=soon())
@@ -63,7 +63,7 @@ async def test_a_region_that_has_just_joined_takes_a_bucket_over(
 
 
 async def test_a_region_that_comes_back_serves_nothing_stale(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    feed, _ = held_back(monkeypatch, "follow"), held_back(monkeypatch, "pay")
+    feed, _ = held_back(monkeypatch, "send_feed"), held_back(monkeypatch, "send_queued")
     feed.set()
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = world.sites

@@ -41,7 +41,7 @@ def held_back(monkeypatch: pytest.MonkeyPatch, lane: str) -> asyncio.Event:
 async def test_what_has_not_come_is_read_and_deleted_and_sent_first(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    feed, debts = held_back(monkeypatch, "follow"), held_back(monkeypatch, "pay")
+    feed, debts = held_back(monkeypatch, "send_feed"), held_back(monkeypatch, "send_queued")
     large, secret = os.urandom(BLOCK_BYTES) + bytes(99_000), os.urandom(32)
     async with federation(tmp_path, "eu", "us") as world, doors(world) as (_, door):
         eu, us = world.sites
@@ -107,7 +107,7 @@ async def test_a_new_region_denies_no_object_before_it_is_seeded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, joins: bool
 ) -> None:
     monkeypatch.setattr(SeedWatch, "idle_seconds", 0.02)
-    feed, debts = held_back(monkeypatch, "follow"), held_back(monkeypatch, "pay")
+    feed, debts = held_back(monkeypatch, "send_feed"), held_back(monkeypatch, "send_queued")
     async with clusters(tmp_path, "eu", "us") as made, doors(made) as (_, door):
         eu, us = made.sites
         await eu.objects.create_bucket(USER, BUCKET, deadline=soon())
