@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import TypeVar
 
+from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import (
     Corrupt,
@@ -203,7 +204,7 @@ class Router:
         if attempts.at_once:
             attempts.at_once = False
             return
-        longest = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * 2 ** min(attempts.count, 8))
+        longest = backoff.exponential(attempts.count, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         pause = self._rng.uniform(longest / 2, longest)
         if self._clock.monotonic() + pause >= min(deadline, self._leaves_at):
             if ambiguous:

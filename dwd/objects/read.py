@@ -19,6 +19,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 
+from dwd.base import backoff
 from dwd.base.blocks import Owner
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import LogIndex
@@ -355,7 +356,7 @@ class Reader:
                 if hopeless or self._context.clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
-            pause = min(2 * pause, AGAIN_SECONDS_MAX)
+            pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
     async def _moved(self, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
         """Where the same bytes lie now, if repair or another profile put them elsewhere since this reader looked."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -130,7 +131,8 @@ class GcWorker:
             _COLLECTED.add(await self._catalogue.ack_gc(group, gone, deadline=self._clock.monotonic() + CALL_SECONDS))
             self._idle_seconds = self._options.idle_seconds
         elif answer.rows and not answer.more:
-            self._idle_seconds = min(max(IDLE_SECONDS_MAX, self._options.idle_seconds), 2 * self._idle_seconds)
+            first = self._options.idle_seconds
+            self._idle_seconds = backoff.doubled(self._idle_seconds, first, max(IDLE_SECONDS_MAX, first))
         return answer.more
 
     def _is_old(self, group: GroupId, now: float) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
+from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.ids import BlockId, GroupId, NodeId
 from dwd.base.units import MIB
@@ -22,7 +23,6 @@ PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
 """Each time in vain a block rests twice as long: what cannot be healed now must not be read over and over."""
-PARKED_DOUBLINGS_MAX = 7
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +138,7 @@ class HealQueue:
         if len(self.parked) >= PARKED_MAX:
             self.parked.pop(next(iter(self.parked)))
         tries = before.tries + 1 if before is not None else 0
-        rest = min(PARKED_SECONDS_MAX, PARKED_SECONDS * 2 ** min(tries, PARKED_DOUBLINGS_MAX))
+        rest = backoff.exponential(tries, PARKED_SECONDS, PARKED_SECONDS_MAX)
         since = before.since_ms if before is not None else self._clock.unix_ms()
         parked = self.parked[item.block] = DeferredRepair(
             item=item, code=code, reason=reason, since_ms=since, again_at=self._clock.monotonic() + rest, tries=tries

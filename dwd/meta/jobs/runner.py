@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, NodeId, job_name
@@ -34,7 +35,6 @@ from dwd.runtime.worker import Progress
 GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
 """How long a new runner waits for shards to shut out its predecessor."""
-DOUBLINGS_MAX = 8
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
 """A node that has declined a job asks for it again only after every other node has had its turn."""
@@ -360,8 +360,8 @@ class JobRunner:
             await job.wait(self._pause_seconds(failures))
 
     def _pause_seconds(self, failures: int) -> float:
-        full = self._options.retry_min * float(1 << min(failures - 1, DOUBLINGS_MAX))
-        return min(full, self._options.retry_max) * self._rng.uniform(0.5, 1.0)
+        full = backoff.exponential(failures - 1, self._options.retry_min, self._options.retry_max)
+        return backoff.jittered(full, self._rng)
 
 
 async def _admitted(_kind: str) -> str:

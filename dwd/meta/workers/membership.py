@@ -11,6 +11,7 @@ from typing import Protocol
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NotLeader, SafetyRefused
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, hex_id
@@ -260,7 +261,7 @@ class Refusals:
         now = self._clock.monotonic()
         _, rest, first = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))
         if now - first >= STARTING_SECONDS:
-            rest = min(2 * rest, REFUSED_SECONDS_MAX)
+            rest = backoff.doubled(rest, REFUSED_SECONDS_MIN, REFUSED_SECONDS_MAX)
         self._until[node] = (now + rest, rest, first)
 
     def forget(self, node: NodeId) -> None:

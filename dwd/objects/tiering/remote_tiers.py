@@ -15,6 +15,7 @@ from itertools import chain
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
@@ -197,7 +198,7 @@ class RemoteTiers:
             async with self._asking(depot, deadline):
                 yield
         except Unavailable:
-            seconds = min(REST_SECONDS_MAX, max(REST_SECONDS_MIN, 2 * rested))
+            seconds = backoff.doubled(rested, REST_SECONDS_MIN, REST_SECONDS_MAX)
             self.resting[depot.scheme] = (self._clock.monotonic() + seconds, seconds)
             raise
         self.resting.pop(depot.scheme, None)

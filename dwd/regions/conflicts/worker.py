@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
+from dwd.base import backoff
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, Stamp
 from dwd.base.regions import Federation, FederationConfig
@@ -137,7 +138,7 @@ class Resolver:
                 return
             if len(self._failed) >= FAILED_MAX:
                 del self._failed[next(iter(self._failed))]
-            pause_ms = min(max(2 * pause_ms, RETRY_MS_MIN), RETRY_MS_MAX)
+            pause_ms = backoff.doubled(pause_ms, RETRY_MS_MIN, RETRY_MS_MAX)
             self._failed[name] = (self._clock.unix_ms() + pause_ms, pause_ms)
             if error.retryable:
                 raise

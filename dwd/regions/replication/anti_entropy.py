@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.crdt.merkle import LEAVES
 from dwd.base.errors import DwError, InvariantViolation
@@ -148,7 +149,7 @@ class AntiEntropy:
                 proof.flaw = f"bucket {found.bucket} differs from that of {other.name}"
         proof.at, proof.holds = following or Bookmark(), following is None and not proof.flaw
         if following is None and proof.flaw:
-            proof.pause_seconds = min(max(2 * proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN), AGAIN_SECONDS)
+            proof.pause_seconds = backoff.doubled(proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN, AGAIN_SECONDS)
             proof.due = self._clock.monotonic() + proof.pause_seconds
         return proof.holds
 

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 
+from dwd.base import backoff
 from dwd.base.crdt.register import merge
 from dwd.base.errors import Conflict, DwError, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.regions import Region, RegionState
@@ -189,7 +190,7 @@ class Quorum:
                 if not error.retryable or self._clock.monotonic() + pause >= limit:
                     raise
             await asyncio.sleep(pause)
-            pause = min(2 * pause, AGAIN_SECONDS_MAX)
+            pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
     async def _here(self, version: int, floor: int = 0) -> KeyStateAnswer:
         """A new bucket is waited for, until its shard shares it."""

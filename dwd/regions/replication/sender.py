@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.errors import DwError, InvariantViolation, VersionRefused
 from dwd.base.ids import GroupId, LogIndex, RegionId
 from dwd.base.regions import Federation, Region, RegionState
@@ -240,7 +241,7 @@ class Sender:
         except InvariantViolation:
             raise
         except DwError as error:
-            pause = min(BACKOFF_SECONDS_MIN * 2 ** min(turns.failures, 10), BACKOFF_SECONDS_MAX)
+            pause = backoff.exponential(turns.failures, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             turns.not_before, turns.failures, turns.error = self._clock.monotonic() + pause, turns.failures + 1, error
             if turns.failures == QUIET_FAILURES:
                 _log.warning("changes wait", region=replicator.region.name, bucket=route.bucket, error=str(error))

@@ -11,6 +11,7 @@ from typing import Any
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.rpc.bulk.checksummed import Checksummed
@@ -185,7 +186,7 @@ async def _try_again(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], 
     pause, found = RETRY_SECONDS_MIN, False
     while not found:
         await asyncio.sleep(pause)
-        pause = min(2 * pause, RETRY_SECONDS_MAX)
+        pause = backoff.doubled(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
         with ExitStack() as trial, suppress(DwError):
             found = await ask(trial) is not None
     retire()

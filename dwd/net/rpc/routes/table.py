@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 import grpc
 import structlog
 
+from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import NodeId, hex_id
@@ -157,7 +158,7 @@ class Routes:
     async def _watch(self, node: NodeId, peer: _Peer) -> None:
         while self.channels.leads_to(node) is not None:
             peer.woken.clear()
-            pause = min(PAUSE_SECONDS_MIN * 2 ** min(peer.failures, 8), PAUSE_SECONDS_MAX)
+            pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
             if peer.is_suspected and left <= 0:
                 tells, peer.is_urgent, peer.tells = peer.tells, False, False

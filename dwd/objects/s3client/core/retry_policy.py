@@ -8,6 +8,7 @@ Source: AWS Architecture Blog, "Exponential Backoff And Jitter" (full jitter); A
 
 from __future__ import annotations
 
+from dwd.base import backoff
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError
 
@@ -16,7 +17,6 @@ PAUSE_SECONDS_MIN = 0.2
 PAUSE_SECONDS_MAX = 20.0
 WANTED_SECONDS_MAX = 60.0
 """The longest pause that a server may ask for itself."""
-_DOUBLINGS_MAX = 8
 
 
 def should_retry(error: DwError) -> bool:
@@ -26,8 +26,7 @@ def should_retry(error: DwError) -> bool:
 
 def pause_seconds(failures: int, rng: Rng) -> float:
     """Returns the delay after that many consecutive failures."""
-    full = min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * float(1 << min(failures, _DOUBLINGS_MAX)))
-    return rng.uniform(0.0, full)
+    return rng.uniform(0.0, backoff.exponential(failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX))
 
 
 class AdaptiveThrottle:
@@ -40,14 +39,14 @@ class AdaptiveThrottle:
 
     def wait_seconds(self, now: float) -> float:
         """Returns how long the next request must wait."""
-        return max(0.0, self._until - now) * self._rng.uniform(0.5, 1.0) if self._until > now else 0.0
+        return backoff.jittered(self._until - now, self._rng) if self._until > now else 0.0
 
     def failed(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
         """Records a failure. `wanted_seconds` is the server's Retry-After."""
         if not isinstance(error, Busy):
             return
         if now >= self._until:  # requests that were on their way together are one sign, not many
-            self._pause = min(PAUSE_SECONDS_MAX, max(PAUSE_SECONDS_MIN, 2 * self._pause))
+            self._pause = backoff.doubled(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))
 
     def answered(self) -> None:

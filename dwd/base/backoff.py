@@ -1,0 +1,30 @@
+"""Computes the pauses of an exponential back-off. Each result has the unit of its arguments.
+
+Source: AWS Architecture Blog, "Exponential Backoff And Jitter".
+"""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from dwd.base.clock import Rng
+
+DOUBLINGS_MAX = 64
+"""Every back-off has reached its longest pause by then. Counting further would only overflow."""
+
+N = TypeVar("N", int, float)
+
+
+def exponential(doublings: int, first: float, longest: float) -> float:
+    """Returns `first` doubled so many times, and at most `longest`."""
+    return min(first * (1 << min(doublings, DOUBLINGS_MAX)), longest)
+
+
+def doubled(last: N, first: N, longest: N) -> N:
+    """Returns the pause that follows `last`, which is 0 before the first one."""
+    return min(max(2 * last, first), longest)
+
+
+def jittered(pause: float, rng: Rng) -> float:
+    """Shortens the pause by up to a half, with one draw, so that callers do not all return at once."""
+    return pause * rng.uniform(0.5, 1.0)
