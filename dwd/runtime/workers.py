@@ -14,6 +14,7 @@ from enum import Enum
 
 import structlog
 
+from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import (
     DeadlineExceeded,
@@ -38,8 +39,6 @@ idle worker does, so workers share their wake-ups.
 THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
 BACKOFF_SECONDS_MAX = 60.0
-BACKOFF_DOUBLINGS_MAX = 7
-"""0.5 s doubled seven times passes the maximum; counting further would only overflow."""
 QUIET_FAILURES = 4
 """A peer or leader that does not answer is worth a warning only after so many failures in a row: some seconds of
 back-off, in which a restart or an election ends.
@@ -204,9 +203,8 @@ class WorkerRunner:
         return progress
 
     def _backoff_seconds(self, failures_in_row: int) -> float:
-        doublings = min(failures_in_row - 1, BACKOFF_DOUBLINGS_MAX)
-        full = min(BACKOFF_SECONDS_MIN * float(1 << doublings), BACKOFF_SECONDS_MAX)
-        return full * self._rng.uniform(0.5, 1.0)
+        full = backoff.exponential(failures_in_row - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
+        return backoff.jittered(full, self._rng)
 
     async def _hold_while_paused(self, run: _Run) -> None:
         while run.paused:

@@ -13,6 +13,7 @@ import structlog
 
 from dwd.api.admin.gateway_workers import GatewayWorker, GatewayWorkerState
 from dwd.api.config import Gateway
+from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
@@ -70,7 +71,7 @@ class WorkerProcess:
             if self._stopping.is_set():
                 return
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
-            pause = BACKOFF_SECONDS_MIN if lasted or not pause else min(2 * pause, BACKOFF_SECONDS_MAX)
+            pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self._last_end, self.replaced = reason, self.replaced + 1
             _REPLACED.add(1)
             _log.warning("a gateway worker is replaced", gateway_worker=self._number, reason=reason, in_seconds=pause)

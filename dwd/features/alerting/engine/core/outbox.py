@@ -14,6 +14,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import assert_never
 
+from dwd.base import backoff
 from dwd.base.clock import Rng
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.units import DAY_MS, KIB, counted
@@ -135,8 +136,7 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
 
 def backoff_seconds(attempts: int, rng: Rng) -> float:
     """Returns the wait after so many failures. It doubles, and chance takes up to half of it away."""
-    full = min(BACKOFF_SECONDS_MIN * (1 << min(attempts - 1, ATTEMPTS_MAX)), BACKOFF_SECONDS_MAX)
-    return full * rng.uniform(0.5, 1.0)
+    return backoff.jittered(backoff.exponential(attempts - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX), rng)
 
 
 def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:

@@ -18,6 +18,8 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import assert_never
 
+from dwd.base import backoff
+
 STRIKES_MAX = 3
 PAUSE_SECONDS_FIRST = 0.2
 PAUSE_SECONDS_MAX = 60.0
@@ -97,4 +99,4 @@ def served(activation: ActivationRecord, seconds: float, *, probation_seconds: f
 
 def longer_pause(seconds: float) -> float:
     """Returns the next restart back-off, after a start that followed a pause of `seconds` failed quickly."""
-    return min(max(2 * seconds, PAUSE_SECONDS_FIRST), PAUSE_SECONDS_MAX)
+    return backoff.doubled(seconds, PAUSE_SECONDS_FIRST, PAUSE_SECONDS_MAX)
