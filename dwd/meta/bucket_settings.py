@@ -10,8 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from dwd.base.errors import Unavailable
-from dwd.meta.core.control.commands import SetBucketAtRest
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.shard.commands import ShardCommand, UnsealBucket
 from dwd.meta.deletion import Steps
 

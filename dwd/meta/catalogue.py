@@ -8,9 +8,8 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, ReplaceBlock
+from dwd.meta.core.shard.commands import NEVER, AckGc, AdvanceBlocks, ReplaceBlock, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.queries import BlockPage, BlockPageAnswer, FindBlocks, GcAnswer, GcPage, RepairPage
-from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.rows import ShardCounts
 
 

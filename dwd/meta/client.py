@@ -19,8 +19,7 @@ from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
-from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
@@ -31,10 +30,18 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
 from dwd.meta.core.shard.outbox.commands import SetSubscription
-from dwd.meta.core.shard.queries import GetCounts, KeyedQuery, ListAnswer, ListObjects, ListVersions, VersionsAnswer
+from dwd.meta.core.shard.queries import (
+    GetCounts,
+    KeyedQuery,
+    ListAnswer,
+    ListObjects,
+    ListUploads,
+    ListVersions,
+    UploadsAnswer,
+    VersionsAnswer,
+)
 from dwd.meta.core.shard.ranges import successor
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
-from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.meta.fence_scope import current_fence
 from dwd.meta.freshness import Freshness
 from dwd.meta.local import Consensus, LocalGroups

@@ -22,7 +22,6 @@ from dwd.base.notifications import RequestOrigin
 from dwd.meta.core.apply import Checkpoint, Command, Envelope, RegisterSession
 from dwd.meta.core.audit import commands as trail_commands
 from dwd.meta.core.control import commands as control_commands
-from dwd.meta.core.control import job_queries
 from dwd.meta.core.control import queries as control_queries
 from dwd.meta.core.control.events import commands as event_commands
 from dwd.meta.core.control.records import commands as record_commands
@@ -33,14 +32,13 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations import commands as migration_commands
 from dwd.meta.core.query import Query, StaleQuery
-from dwd.meta.core.shard import aging_commands, archive_commands, class_commands, upload_queries
 from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
 from dwd.meta.core.shard.bundles import commands as bundle_commands
 from dwd.meta.core.shard.changelog import commands as history_commands
 from dwd.meta.core.shard.column_scan import queries as scanning_queries
 from dwd.meta.core.shard.outbox import commands as outbox_commands
-from dwd.meta.core.shard.replication import anti_entropy_queries, conflict_commands
+from dwd.meta.core.shard.replication import conflict_commands
 from dwd.meta.core.shard.replication import queries as shared_queries
 from dwd.meta.core.shard.resharding import commands as resharding_commands
 from dwd.meta.core.shard.restore import commands as placing_commands
@@ -272,16 +270,12 @@ def answer_of(kind: type[Any]) -> type[Any]:
 
 _QUERIES = _query_kinds(
     control_queries,
-    job_queries,
     record_commands,
     tally_commands,
     event_commands,
     shard_queries,
-    upload_queries,
-    aging_commands,
-    class_commands,
+    shard_commands,
     conflict_commands,
-    archive_commands,
     shared_queries,
     setting_commands,
     strong_commands,
@@ -290,7 +284,6 @@ _QUERIES = _query_kinds(
     bundle_commands,
     resharding_commands,
     scanning_queries,
-    anti_entropy_queries,
     federation_commands,
     trail_commands,
     migration_commands,

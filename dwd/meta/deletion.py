@@ -31,8 +31,7 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import AbortUpload, SealBucket, ShardCommand, UnsealBucket
-from dwd.meta.core.shard.queries import GetUsage
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import GetUsage, ListUploads
 
 A = TypeVar("A")
 Hook = Callable[[BucketRow, float], Awaitable[None]]

@@ -11,10 +11,11 @@ from dwd.meta.core.shard.queries import (
     QUERY_PAGE_MAX,
     ListAnswer,
     ListObjects,
+    ListUploads,
     ListVersions,
+    UploadsAnswer,
     VersionsAnswer,
 )
-from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 
 
 class Page(Protocol):

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.job_queries import ListJobs
+from dwd.meta.core.control.queries import ListJobs
 
 ANSWER_SECONDS = 2.5
 """Time enough for an election."""

@@ -19,19 +19,27 @@ from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, read_jobs, remotes
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.commands import Holder, Quota
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import EventsAnswer, ListEvents
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
-from dwd.meta.core.control.quota_commands import Holder, Quota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.remote_rows import RemoteRow
 from dwd.meta.core.control.replication import accounts, federation_config
 from dwd.meta.core.control.replication.commands import Account, AccountKind
-from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, SettingRow, ShardRange, UserRow, shard_key
+from dwd.meta.core.control.rows import (
+    AccessKeyRow,
+    ApiTokenRow,
+    BucketRow,
+    NamedKeyRow,
+    RemoteRow,
+    SettingRow,
+    ShardRange,
+    UserRow,
+    shard_key,
+)
 from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingsHistory
 from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.state import Part

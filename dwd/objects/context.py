@@ -23,13 +23,13 @@ from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.archive_commands import RestoreVersion
 from dwd.meta.core.shard.commands import (
     CompleteUpload,
     CopyInsideShard,
     KeyedCommand,
     PutObject,
     PutPart,
+    RestoreVersion,
     StageBlocks,
 )
 from dwd.meta.core.shard.queries import ObjectAnswer

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from dwd.base.ids import stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.meta.core.shard.queries import ListObjects
+from dwd.meta.core.shard.queries import ListObjects, ListUploads
 from dwd.meta.core.shard.rows import UploadRow
-from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import bucket_for, visit

@@ -13,8 +13,8 @@ from dwd.base.ids import stamp_ms
 from dwd.base.versions import CURRENT, is_draft
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
+from dwd.meta.core.shard.queries import FindCompleted, GetUpload, ListParts
 from dwd.meta.core.shard.rows import PartRow, UploadRow
-from dwd.meta.core.shard.upload_queries import FindCompleted, GetUpload, ListParts
 from dwd.net.keys.data_keys import new_stream_salt
 from dwd.objects.access.acl_spec import AclSpec
 from dwd.objects.access.actions import Action

@@ -26,7 +26,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import Room, Usage
 from dwd.meta.core.tx import INTEGER_MAX

@@ -18,11 +18,10 @@ from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.commands import DeleteSeen, Precondition
+from dwd.meta.core.shard.commands import DeleteSeen, Precondition, VersionCommand
 from dwd.meta.core.shard.put import Draftable
+from dwd.meta.core.shard.queries import ListUploads, UploadsAnswer
 from dwd.meta.core.shard.replication.rows import Content
-from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
-from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.runtime.files import Buffer

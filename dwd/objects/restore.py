@@ -9,8 +9,7 @@ from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.blocks.placement.policies import class_remote_tier
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.archive_commands import RestoreVersion
-from dwd.meta.core.shard.class_commands import Moved
+from dwd.meta.core.shard.commands import Moved, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action

@@ -9,7 +9,7 @@ from contextlib import aclosing
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.meta.core.shard import extents
-from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers

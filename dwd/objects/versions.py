@@ -11,9 +11,9 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import CURRENT, LATEST, Lock, Versioning
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.version_commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.net.middleware.current import changed, is_serving
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said, hold_said, retention_said

@@ -22,8 +22,7 @@ import apsw
 
 from dwd.base.ids import Stamp, stamp_of
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.shard.aging_commands import AgedVersions
-from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.commands import AgedVersions, PutObject
 from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.core.versions import NEWEST
 from tests.fakes.meta_group import EPOCH_MS, Group

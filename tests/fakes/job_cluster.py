@@ -19,8 +19,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, JobId, LogIndex, NodeId, Stamp, stamp_of
 from dwd.meta.core.apply import Command, ControlCommands, Engine, Envelope, RegisterSession, ShardCommands
 from dwd.meta.core.control import read, read_jobs
-from dwd.meta.core.control.commands import AddNode, SetNodeLiveness
-from dwd.meta.core.control.job_commands import CreateJob, FinishJob, ReportJob
+from dwd.meta.core.control.commands import AddNode, CreateJob, FinishJob, ReportJob, SetNodeLiveness
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, arguments_of, plan_hash
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses

@@ -9,8 +9,8 @@ from dataclasses import replace
 from dwd.base.blocks import Owner, StoredBlock, placement_of
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
+from dwd.meta.core.shard.commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.queries import BlockPageAnswer, GcAnswer
-from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts
 
 

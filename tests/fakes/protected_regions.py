@@ -16,7 +16,7 @@ from dwd.base.formats.classification import (
 from dwd.base.ids import CONTROL_GROUP, RegionId, Stamp
 from dwd.base.json_form import to_json
 from dwd.meta.core.control import commands
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.protections.stored import ENDED
 from dwd.meta.core.control.queries import GetBucketDocuments, GetTopology

@@ -20,8 +20,7 @@ from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import probes
 from dwd.api.rest.server import RestServer
 from dwd.base.ids import Stamp
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, ScopeAccess, TokenRole, TokenScope
-from dwd.meta.core.control.rows import Standing, UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope, UserRow
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.net.middleware.chain import Middleware
 from dwd.objects.ports import Objects

@@ -15,7 +15,7 @@ from typing import Any
 
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.aging_commands import ExpireVersions
+from dwd.meta.core.shard.commands import ExpireVersions
 from dwd.node.cli import main
 
 

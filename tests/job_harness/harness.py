@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from dwd.base.ids import NodeId
 from dwd.meta.core.apply import Command
-from dwd.meta.core.control.job_commands import LeaseJob
+from dwd.meta.core.control.commands import LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.jobs.kinds import JobKind
 from tests.fakes.job_cluster import OPTIONS, JobCluster, JobNode

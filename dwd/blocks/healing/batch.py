@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.repair_commands import UpdateBlock
+from dwd.meta.core.shard.commands import UpdateBlock
 
 SINGLES_AT_ONCE = 32
 

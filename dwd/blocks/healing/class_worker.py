@@ -16,7 +16,7 @@ from dwd.blocks.remote_tiers import AWAY
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.class_commands import DueBlocks, SettleBlocks
+from dwd.meta.core.shard.commands import DueBlocks, SettleBlocks
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.idle_groups import IdleGroups

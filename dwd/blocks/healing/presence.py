@@ -25,7 +25,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.reader import locations
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.repair_commands import UpdateBlock
+from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 
 ASK_SECONDS = 10.0

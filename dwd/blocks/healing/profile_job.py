@@ -35,9 +35,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetBucketPolicy
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket
+from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.usage import usage

@@ -41,7 +41,7 @@ from dwd.blocks.placement.core.substitutes import substitute
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
 from dwd.blocks.reader import locations
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock
+from dwd.meta.core.shard.commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 
 DEAD_AFTER_MS = 600_000

@@ -14,9 +14,9 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.units import counted, format_duration
 from dwd.meta.core.absences import FAILOVER_JOBS
-from dwd.meta.core.control.job_queries import GetJob, ListJobs
 from dwd.meta.core.control.job_rows import JobRow, arguments_of
 from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
+from dwd.meta.core.control.queries import GetJob, ListJobs
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.meta.jobs.ports import JobMeta

@@ -22,8 +22,8 @@ from dwd.cluster.failover.core.successors import eligible_nodes, moves_away, mov
 from dwd.cluster.failover.history import History
 from dwd.meta.core.absences import not_leading
 from dwd.meta.core.audit.commands import GetTrailHead
-from dwd.meta.core.control.job_queries import ListJobs
 from dwd.meta.core.control.lookup import node_name
+from dwd.meta.core.control.queries import ListJobs
 from dwd.meta.core.leaderships import Move
 from dwd.meta.core.shard.queries import GetHoldings
 from dwd.meta.jobs.kinds import RunningJob

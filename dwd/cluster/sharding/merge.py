@@ -9,7 +9,7 @@ from dwd.base.ids import job_name
 from dwd.base.json_form import to_json
 from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX
 from dwd.cluster.sharding.resharding import RESERVE, SWITCH, Details, Steps, backup_warnings, details_of, shard_named
-from dwd.meta.core.control.resharding_commands import SHARD_BUSY
+from dwd.meta.core.control.commands import SHARD_BUSY
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 

@@ -31,7 +31,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.resharding_commands import EndResharding, NoteResharding, PublishResharding
+from dwd.meta.core.control.commands import EndResharding, NoteResharding, PublishResharding
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.resharding.commands import CallOff, CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.local import Consensus, LocalGroups

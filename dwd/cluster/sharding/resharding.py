@@ -18,8 +18,8 @@ from dwd.cluster.sharding.resharder import call_off
 from dwd.meta.client import MetaClient
 from dwd.meta.core import membership
 from dwd.meta.core.command_versions import too_early
+from dwd.meta.core.control.commands import SHARD_BUSY, BeginResharding
 from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.meta.core.control.resharding_commands import SHARD_BUSY, BeginResharding
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION

@@ -39,8 +39,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.sessions import Sessions
 from dwd.meta.core.shard import apply as shard_apply
 from dwd.meta.core.shard import fences
-from dwd.meta.core.shard.aging_commands import ExpireVersions
-from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.commands import ExpireVersions, ShardCommand
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Tx

@@ -15,36 +15,45 @@ from dwd.base.releases import SERIES
 from dwd.meta.core import idempotency as answers
 from dwd.meta.core.audit import commands as trail
 from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
-from dwd.meta.core.control.api_token_commands import ApiTokenCommand
-from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, AuthorityCommand
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import (
+    AUTHORITIES_VERSION,
+    ApiTokenCommand,
+    AuthorityCommand,
+    MapCommand,
+    OperatorCommand,
+    RemoteCommand,
+    SetBucketDocument,
+    SetQuota,
+)
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.operator_commands import OperatorCommand
-from dwd.meta.core.control.quota_commands import SetQuota
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
-from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, FederationCommand, MergeBuckets
-from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.slo_counters import table as tallies
 from dwd.meta.core.control.slo_counters.commands import AddTallies
 from dwd.meta.core.migrations import commands as migrations
 from dwd.meta.core.shard import classes, cursors, extents, versions
-from dwd.meta.core.shard.aging_commands import AgingCommand
-from dwd.meta.core.shard.archive_commands import RestoreVersion
-from dwd.meta.core.shard.batch_commands import DELETE_VERSIONS_VERSION, DeleteVersions
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.changelog import schema as history
 from dwd.meta.core.shard.changelog.commands import HistoryCommand
-from dwd.meta.core.shard.class_commands import ClassCommand
-from dwd.meta.core.shard.commands import DELETE_SEEN_VERSION, DeleteSeen
-from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.commands import (
+    DELETE_SEEN_VERSION,
+    DELETE_VERSIONS_VERSION,
+    UPDATE_BLOCKS_VERSION,
+    AgingCommand,
+    ClassCommand,
+    DeleteSeen,
+    DeleteVersions,
+    RestoreVersion,
+    SharePart,
+    UpdateBlocks,
+    VersionCommand,
+)
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
-from dwd.meta.core.shard.repair_commands import UPDATE_BLOCKS_VERSION, UpdateBlocks
 from dwd.meta.core.shard.replication import schema as shared
 from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
 from dwd.meta.core.shard.resharding import schema as resharding
@@ -52,7 +61,6 @@ from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
-from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.versions import OLDEST
 
 TOO_EARLY = "meta.version_needed"

@@ -17,9 +17,8 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.meta import events
-from dwd.meta.core.control.commands import ControlCommand
+from dwd.meta.core.control.commands import ControlCommand, FinishJob, ReportJob
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.job_commands import FinishJob, ReportJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.jobs import CURSOR_BYTES_MAX, RESULT_CHARACTERS_MAX
 from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX

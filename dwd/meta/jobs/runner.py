@@ -17,9 +17,9 @@ from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, NodeId, job_name
-from dwd.meta.core.control.job_commands import LeaseJob
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.commands import LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, leasable, turn_seconds

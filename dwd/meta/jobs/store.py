@@ -11,9 +11,9 @@ from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.base.job_arguments import with_plain_values
 from dwd.base.remarks import without_secrets
-from dwd.meta.core.control.job_commands import AskJob, CreateJob
-from dwd.meta.core.control.job_queries import NEWEST, GetJob, JobsAnswer, ListJobs
+from dwd.meta.core.control.commands import AskJob, CreateJob
 from dwd.meta.core.control.job_rows import JobRow, JobWish, arguments_of, plan_hash
+from dwd.meta.core.control.queries import NEWEST, GetJob, JobsAnswer, ListJobs
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.clock import Clock
 from dwd.base.ids import JobId
-from dwd.meta.core.control.job_queries import ListJobs
+from dwd.meta.core.control.queries import ListJobs
 from dwd.meta.core.shard.commands import SweepFences
 from dwd.meta.core.shard.queries import GetFences
 from dwd.meta.jobs.ports import JobMeta

@@ -16,8 +16,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.core.load_sketch import LOTS, LoadSketch, Traffic
 from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.shard.commands import KeyedCommand
-from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListVersions
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListUploads, ListVersions
 
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))

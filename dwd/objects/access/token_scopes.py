@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from enum import Enum
 
 from dwd.base.errors import PermissionDenied
-from dwd.meta.core.control.api_token_rows import ScopeAccess, TokenRole, TokenScope
+from dwd.meta.core.control.rows import ScopeAccess, TokenRole, TokenScope
 
 
 class Need(Enum):

@@ -13,7 +13,7 @@ from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.units import first_few, format_bytes
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.usage import usage

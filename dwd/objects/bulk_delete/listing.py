@@ -10,9 +10,8 @@ from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.shard.queries import ListObjects, ListVersions
+from dwd.meta.core.shard.queries import ListObjects, ListUploads, ListVersions, UploadsAnswer
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
 from dwd.objects.bulk_delete.core.spec import DeleteSpec
 from dwd.objects.class_retention import retention_classes, with_class_lock
 from dwd.objects.context import converted

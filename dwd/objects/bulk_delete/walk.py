@@ -18,9 +18,8 @@ from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.versions import CURRENT, Versioning
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
 from dwd.meta.core.shard.batches import batches
-from dwd.meta.core.shard.commands import AbortUpload, HoldFence
+from dwd.meta.core.shard.commands import AbortUpload, DeleteVersions, HoldFence, NamedVersion
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.view import ControlView

@@ -12,10 +12,8 @@ from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
 from dwd.meta.core.shard.batches import batches
-from dwd.meta.core.shard.class_commands import MOVED_MAX, Moved, MoveVersions
-from dwd.meta.core.shard.commands import AbortUpload
+from dwd.meta.core.shard.commands import MOVED_MAX, AbortUpload, Expired, ExpireVersions, Moved, MoveVersions
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE

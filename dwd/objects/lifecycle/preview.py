@@ -12,7 +12,7 @@ from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket, GetBucketDocuments
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.aging_commands import GetCursor
+from dwd.meta.core.shard.commands import GetCursor
 from dwd.objects.core.lifecycle_actions import Calendar, Due, Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.core.version_names import version_name

@@ -10,8 +10,7 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, LogIndex
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.archive_commands import DueRestores, Restored, RestoreVersion
-from dwd.meta.core.shard.class_commands import Moved
+from dwd.meta.core.shard.commands import DueRestores, Moved, Restored, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.idle_groups import IdleGroups
 from dwd.objects.core.headers import decode_more

@@ -9,9 +9,9 @@ from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.aging_commands import AgedVersion, AgedVersions
+from dwd.meta.core.shard.commands import AgedVersion, AgedVersions
+from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.core.shard.rows import UploadRow
-from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.objects.class_retention import retention_classes, with_class_lock
 from dwd.objects.core.headers import decode_more
 from dwd.objects.core.lifecycle_actions import STANDARD, Calendar, Due, VersionFacts, aborts, due_action

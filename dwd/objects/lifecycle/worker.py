@@ -18,7 +18,7 @@ from dwd.base.units import DAY_MS
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
-from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
+from dwd.meta.core.shard.commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of

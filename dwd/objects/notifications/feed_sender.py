@@ -18,7 +18,7 @@ from dwd.base.notifications import Event, Rule, cursor_name
 from dwd.base.versions import CURRENT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
+from dwd.meta.core.shard.commands import GetCursor, SetCursor
 from dwd.meta.core.shard.cursors import NO_BUCKET, decode_place, encode_place
 from dwd.meta.core.shard.outbox.commands import Subscription
 from dwd.meta.core.shard.outbox.rows import Details

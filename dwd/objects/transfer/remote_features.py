@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
-from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
 VERSION = 19

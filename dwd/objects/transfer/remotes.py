@@ -9,7 +9,7 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
 from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys

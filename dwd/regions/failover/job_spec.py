@@ -11,7 +11,7 @@ from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.units import first_few, format_bytes
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core.health_matrix import Matrix, Partition

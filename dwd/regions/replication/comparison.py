@@ -20,8 +20,8 @@ from dwd.base.ids import RegionId
 from dwd.base.regions import Region
 from dwd.meta.core.shard.replication import anti_entropy
 from dwd.meta.core.shard.replication.anti_entropy import place_of
-from dwd.meta.core.shard.replication.anti_entropy_queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.filters import rank_of
+from dwd.meta.core.shard.replication.queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.regions.membership.ports import A, Ask, Links
 from dwd.regions.replication.object_replicator import ASK_SECONDS

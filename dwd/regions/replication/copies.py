@@ -20,9 +20,8 @@ from dwd.base.units import DAY_MS
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO
-from dwd.meta.core.shard.replication.anti_entropy_queries import Sighting
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, Copy, DropCopies
-from dwd.meta.core.shard.replication.queries import FindEntries, GetDelivery
+from dwd.meta.core.shard.replication.queries import FindEntries, GetDelivery, Sighting
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from dwd.base.ids import RegionId
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.replication.anti_entropy_queries import Sighting, SurveyFailures
+from dwd.meta.core.shard.replication.queries import Sighting, SurveyFailures
 from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.regions.replication.horizon_check import has_outlived_bucket
 from dwd.regions.replication.tree import owe

@@ -20,8 +20,8 @@ from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import require_version
-from dwd.meta.core.shard.replication.anti_entropy_queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.commands import Copy, DropCopies
+from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore

@@ -21,8 +21,7 @@ from dwd.base.ids import RegionId, Stamp
 from dwd.base.regions import RegionState
 from dwd.base.versions import NULL_VERSION, displaced_name
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.replication.anti_entropy_queries import Delivery, SurveyKey
-from dwd.meta.core.shard.replication.queries import FindEntries, GetDelivery
+from dwd.meta.core.shard.replication.queries import Delivery, FindEntries, GetDelivery, SurveyKey
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
 from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Offered, failed
 

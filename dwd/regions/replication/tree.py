@@ -15,7 +15,8 @@ from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication import anti_entropy
 from dwd.meta.core.shard.replication.anti_entropy import place_of, sum_nodes
-from dwd.meta.core.shard.replication.anti_entropy_queries import (
+from dwd.meta.core.shard.replication.commands import STEP_ROWS, SettleDebts
+from dwd.meta.core.shard.replication.queries import (
     Sighting,
     SightingsAnswer,
     SumTree,
@@ -23,7 +24,6 @@ from dwd.meta.core.shard.replication.anti_entropy_queries import (
     TreeAnswer,
     TreeNode,
 )
-from dwd.meta.core.shard.replication.commands import STEP_ROWS, SettleDebts
 from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET

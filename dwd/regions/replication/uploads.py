@@ -14,7 +14,7 @@ from dwd.base.errors import DwError
 from dwd.base.regions import Federation, Region
 from dwd.base.upload_ids import keeps_uploads, other_home
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.upload_queries import ListUploads, UploadsAnswer
+from dwd.meta.core.shard.queries import ListUploads, UploadsAnswer
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.receiver import unknown_bucket

@@ -17,7 +17,7 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import Whole
 from dwd.base.strong_buckets import Pact
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
+from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
 from dwd.meta.records import Records
 

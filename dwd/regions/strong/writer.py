@@ -19,11 +19,10 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.idempotency import Once, answered_before, receipt_of
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, Precondition
+from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, DeleteVersion, Precondition
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.strong.commands import DropDraft
 from dwd.meta.core.shard.strong.rows import Fate
-from dwd.meta.core.shard.version_commands import DeleteVersion
 from dwd.objects.origins import origin_for
 from dwd.objects.regions_port import DRAFTED_FIELD, Change
 from dwd.regions.strong.core import decrees

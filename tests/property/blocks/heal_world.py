@@ -39,9 +39,8 @@ from dwd.blocks.repair_reads import repair_reader
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, DeleteObject, PutObject
+from dwd.meta.core.shard.commands import NEVER, AckGc, AdvanceBlocks, DeleteObject, PutObject, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.queries import BlockPage, FindBlocks, GcPage, GetCounts, RepairPage
-from dwd.meta.core.shard.repair_commands import NEVER, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.runtime.budget import ByteBudget

@@ -19,8 +19,8 @@ from dwd.blocks.healing.orphans import OrphanWorker
 from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
+from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.queries import GcPage
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from tests.property.blocks.heal_world import GRACE, KEYS, LawBroken, World
 
 SEEDS = int(os.environ.get("DWD_HEAL_SEEDS", "25"))

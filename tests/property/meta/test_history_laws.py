@@ -17,7 +17,6 @@ from dwd.base.versions import Versioning
 from dwd.meta.core.apply import Command
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard import commands
-from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
 from dwd.meta.core.shard.changelog import holds
 from dwd.meta.core.shard.changelog.commands import (
     GetHolds,
@@ -28,9 +27,16 @@ from dwd.meta.core.shard.changelog.commands import (
     TrimHistory,
     VersionImage,
 )
-from dwd.meta.core.shard.class_commands import Moved, MoveVersions
+from dwd.meta.core.shard.commands import (
+    DeleteVersion,
+    DescribeObject,
+    Expired,
+    ExpireVersions,
+    LockVersion,
+    Moved,
+    MoveVersions,
+)
 from dwd.meta.core.shard.queries import GetBlocks, ListVersions
-from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.versions import NEWEST, OLDEST
 from tests.fakes.meta_group import Group, block, content_hash
 

@@ -35,9 +35,9 @@ from dwd.meta.core.shard.commands import (
     PutPart,
     ReplaceBlock,
     StageBlocks,
+    UpdateBlock,
 )
 from dwd.meta.core.shard.queries import BlockPage, GcPage, GetCounts, GetHoldings, GetObject, GetUsage, ListObjects
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.core.versions import NEWEST, UPGRADES
 from tests.fakes.meta_group import Group, block
 from tests.sampling import examples

@@ -20,8 +20,7 @@ from botocore.exceptions import ClientError
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.options import GatewayOptions
 from dwd.blocks.placement.settings import CLASS_PLACES
-from dwd.meta.core.control.commands import CreateUser, SetSetting
-from dwd.meta.core.control.key_commands import CreateNamedKey
+from dwd.meta.core.control.commands import CreateNamedKey, CreateUser, SetSetting
 from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.settings import CLASSIC_BUCKETS
 from tests.fakes.gateway import gateway

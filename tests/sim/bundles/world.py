@@ -22,8 +22,7 @@ from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, OutcomeUnknown
 from dwd.base.ids import BlockId, GroupId
 from dwd.base.versions import NULL_VERSION
 from dwd.blocks.healing.bundle_worker import BundleWorker
-from dwd.meta.core.shard.class_commands import Moved, MoveVersions
-from dwd.meta.core.shard.commands import AckGc, ReplaceBlock
+from dwd.meta.core.shard.commands import AckGc, Moved, MoveVersions, ReplaceBlock
 from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import RangeRequest

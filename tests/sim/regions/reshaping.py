@@ -15,7 +15,7 @@ from typing import Any
 from dwd.base.errors import Busy, InvariantViolation, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.cluster.sharding.claims import ClaimsWorker
-from dwd.meta.core.control.resharding_commands import BeginResharding, EndResharding, PublishResharding
+from dwd.meta.core.control.commands import BeginResharding, EndResharding, PublishResharding
 from dwd.meta.core.shard import extents
 from dwd.meta.core.shard.drain import iter_parts
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard

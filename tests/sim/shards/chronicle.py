@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, LogIndex, NodeId
 from dwd.meta.core.apply import Command, Envelope
-from dwd.meta.core.control import resharding_commands as control
-from dwd.meta.core.control.job_commands import CreateJob, FinishJob, LeaseJob, ReportJob
+from dwd.meta.core.control import commands as control
+from dwd.meta.core.control.commands import CreateJob, FinishJob, LeaseJob, ReportJob
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.receipt import Receipt

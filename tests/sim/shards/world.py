@@ -20,7 +20,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core import membership, pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.shard.aging_commands import GetCursor
+from dwd.meta.core.shard.commands import GetCursor
 from dwd.meta.core.shard.cursors import NO_BUCKET
 from dwd.meta.core.shard.outbox.commands import SetSubscription
 from dwd.meta.core.shard.queries import GetCounts

@@ -12,16 +12,18 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import NULL_VERSION, Lock, LockMode, Versioning
 from dwd.meta.core.shard import read_aging
-from dwd.meta.core.shard.aging_commands import (
+from dwd.meta.core.shard.commands import (
     EXPIRED_MAX,
     AgedVersion,
     AgedVersions,
+    DeleteObject,
     Expired,
     ExpireVersions,
     GetCursor,
+    SealBucket,
     SetCursor,
+    UnsealBucket,
 )
-from dwd.meta.core.shard.commands import DeleteObject, SealBucket, UnsealBucket
 from dwd.meta.core.shard.queries import GetUsage, HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from tests.fakes.meta_group import Group

@@ -11,11 +11,9 @@ import pytest
 from dwd.base.errors import AlreadyExists, Busy, DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control import api_tokens
-from dwd.meta.core.control.api_token_commands import CreateApiToken, RevokeApiToken
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, ScopeAccess, TokenRole, TokenScope
-from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.commands import CreateApiToken, CreateUser, DeleteUser, RevokeApiToken
 from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from tests.fakes.meta_group import EPOCH_MS, Group

@@ -10,9 +10,14 @@ import pytest
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.meta.core.control.authorities import BESIDE_MAX
-from dwd.meta.core.control.authority_commands import DropAuthority, StageAuthority, SwitchAuthority
-from dwd.meta.core.control.commands import AddNode, InitialiseCluster
-from dwd.meta.core.control.key_commands import RotateKeyring
+from dwd.meta.core.control.commands import (
+    AddNode,
+    DropAuthority,
+    InitialiseCluster,
+    RotateKeyring,
+    StageAuthority,
+    SwitchAuthority,
+)
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityState, Domain, NodeAddresses, SealedRing

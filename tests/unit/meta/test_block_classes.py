@@ -13,9 +13,22 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import BlockId, LogIndex
 from dwd.base.versions import NULL_VERSION, Versioning
-from dwd.meta.core.shard.archive_commands import DueRestores, Restored, RestoresAnswer, RestoreVersion
-from dwd.meta.core.shard.class_commands import MOVED_MAX, DueBlocks, Moved, MoveVersions, SettleBlocks
-from dwd.meta.core.shard.commands import CopyInsideShard, DeleteObject, Drain, ReplaceBlock, StageBlocks
+from dwd.meta.core.shard.commands import (
+    MOVED_MAX,
+    CopyInsideShard,
+    DeleteObject,
+    Drain,
+    DueBlocks,
+    DueRestores,
+    Moved,
+    MoveVersions,
+    ReplaceBlock,
+    Restored,
+    RestoresAnswer,
+    RestoreVersion,
+    SettleBlocks,
+    StageBlocks,
+)
 from dwd.meta.core.shard.queries import BucketBlocks, HeadObject
 from dwd.meta.core.shard.rows import OwnedBlock
 from tests.fakes.meta_group import Group, block

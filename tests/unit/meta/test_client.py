@@ -15,8 +15,7 @@ from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, DeleteSeen, PutObject
-from dwd.meta.core.shard.queries import GetCounts, GetObject, HeadObject, ListObjects
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import GetCounts, GetObject, HeadObject, ListObjects, ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.raft.core.types import MemberRole

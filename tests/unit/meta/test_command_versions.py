@@ -9,7 +9,7 @@ import pytest
 from dwd.base.errors import Conflict
 from dwd.meta.core.apply import Command
 from dwd.meta.core.command_versions import SINCE, require_version
-from dwd.meta.core.control.operator_commands import RevokeOperator
+from dwd.meta.core.control.commands import RevokeOperator
 from dwd.meta.core.versions import NEWEST, OLDEST
 
 FIRST = frozenset(

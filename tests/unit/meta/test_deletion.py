@@ -20,7 +20,7 @@ from dwd.meta.core.control.commands import (
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject, SealBucket, UnsealBucket
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.deletion import delete_bucket
 from tests.fakes.meta_group import Group
 

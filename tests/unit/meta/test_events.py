@@ -15,12 +15,20 @@ from dwd.base.ids import CONTROL_GROUP, DeviceId, JobId, LayoutEpoch, NodeId
 from dwd.base.units import DAY_MS
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.control import commands
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import (
+    AskJob,
+    CreateJob,
+    FinishJob,
+    Holder,
+    LeaseJob,
+    Quota,
+    ReportJob,
+    SetBucketDocument,
+    SetQuota,
+)
 from dwd.meta.core.control.events import read, table
 from dwd.meta.core.control.events.commands import Cause, EventRow, GetEvent, ListEvents, RecordEvent, Severity
-from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, LeaseJob, ReportJob
 from dwd.meta.core.control.job_rows import JobPlan, JobState, JobWish, arguments_of, plan_hash
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import SetVersion

@@ -13,8 +13,15 @@ import pytest
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import BlockId
 from dwd.meta.core.shard import extents, uploads
-from dwd.meta.core.shard.commands import ChosenPart, CompleteUpload, CreateUpload, DeleteObject, Drain, ReplaceBlock
-from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.commands import (
+    ChosenPart,
+    CompleteUpload,
+    CreateUpload,
+    DeleteObject,
+    Drain,
+    ReplaceBlock,
+    SharePart,
+)
 from dwd.meta.core.shard.extents import Extent
 from dwd.meta.core.shard.queries import BucketBlocks, GetObject, HeadObject
 from tests.fakes.meta_group import Group, block

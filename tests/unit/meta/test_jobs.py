@@ -12,11 +12,18 @@ import pytest
 from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId
 from dwd.meta.core.control import jobs
-from dwd.meta.core.control.commands import AddNode, SetNodeLiveness, SetSetting
-from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, LeaseJob, ReportJob
-from dwd.meta.core.control.job_queries import GetJob, ListJobs
+from dwd.meta.core.control.commands import (
+    AddNode,
+    AskJob,
+    CreateJob,
+    FinishJob,
+    LeaseJob,
+    ReportJob,
+    SetNodeLiveness,
+    SetSetting,
+)
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish, arguments_of, plan_hash
-from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.queries import GetJob, GetTopology, ListJobs
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard import fences

@@ -13,9 +13,8 @@ from dwd.base.ids import LayoutEpoch
 from dwd.meta.core.control import layouts
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, RetireLayouts, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.meta.core.shard.commands import AckGc, DeleteObject, FenceLayouts, PutObject
+from dwd.meta.core.shard.commands import AckGc, DeleteObject, FenceLayouts, PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import GetCounts
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from tests.fakes.meta_group import Group, block
 
 HASH = hashlib.sha256(b"staged").digest()

@@ -16,8 +16,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import ShardRange, shard_key
 from dwd.meta.core.control.shard_map import ShardMap
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
-from dwd.meta.core.shard.queries import HeadObject, ListObjects
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import HeadObject, ListObjects, ListUploads
 from dwd.meta.usage import usage
 from dwd.meta.view import ControlView
 from tests.fakes.meta_group import Group

@@ -20,8 +20,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control import operators
-from dwd.meta.core.control.commands import InitialiseCluster, SetSetting
-from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
+from dwd.meta.core.control.commands import AddOperator, InitialiseCluster, RenewOperator, RevokeOperator, SetSetting
 from dwd.meta.core.control.operators import FOUNDER, FOUNDER_SETTING, VERSION, founder_setting
 from dwd.meta.core.control.queries import ListOperators
 from dwd.meta.core.control.rows import OperatorRow, Role, ShardRange, Standing

@@ -11,10 +11,8 @@ import pytest
 from dwd.base.ids import Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.shard import read_aging, read_objects, read_uploads, read_versions
-from dwd.meta.core.shard.aging_commands import AgedVersions
-from dwd.meta.core.shard.commands import CreateUpload
-from dwd.meta.core.shard.queries import ListObjects, ListVersions
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.commands import AgedVersions, CreateUpload
+from dwd.meta.core.shard.queries import ListObjects, ListUploads, ListVersions
 from tests.fakes.meta_group import Group
 from tests.unit.meta.test_versions_of_objects import newest, put
 

@@ -14,13 +14,16 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Versioning
 from dwd.meta.core.control import quotas
 from dwd.meta.core.control.commands import (
+    NO_QUOTA,
     BeginDeleteBucket,
     CreateBucket,
     CreateUser,
     DeleteUser,
     FinishDeleteBucket,
+    Holder,
+    Quota,
+    SetQuota,
 )
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.receipt import Receipt

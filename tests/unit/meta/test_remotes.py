@@ -10,14 +10,11 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.control.commands import InitialiseCluster
-from dwd.meta.core.control.job_commands import CreateJob
+from dwd.meta.core.control.commands import CreateJob, InitialiseCluster, RemoveRemote, SetRemote
 from dwd.meta.core.control.job_rows import JobPlan, arguments_of, plan_hash
 from dwd.meta.core.control.queries import ListBoxes, ListRemotes
-from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
-from dwd.meta.core.control.remote_rows import KeySource
 from dwd.meta.core.control.remotes import REMOTES_MAX, VERSION
-from dwd.meta.core.control.rows import BoxKind, ShardRange
+from dwd.meta.core.control.rows import BoxKind, KeySource, ShardRange
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from dwd.net.keys.keyring import Keyring

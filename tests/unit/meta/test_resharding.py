@@ -20,11 +20,10 @@ from dwd.base.notifications import Rule, encode_rules
 from dwd.base.versions import Versioning
 from dwd.features.backup.capture.holds import Hold
 from dwd.meta import codec, foreign_blocks, range_scan
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.idempotency import ANSWERED, Once
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard import cursors, queries
-from dwd.meta.core.shard.aging_commands import GetCursor, SetCursor
 from dwd.meta.core.shard.changelog.commands import (
     HISTORY_LOST,
     GetHolds,
@@ -34,16 +33,16 @@ from dwd.meta.core.shard.changelog.commands import (
     SetHold,
 )
 from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
-from dwd.meta.core.shard.commands import DeleteObject, PutObject, ReplaceBlock
+from dwd.meta.core.shard.commands import DeleteObject, GetCursor, PutObject, ReplaceBlock, SetCursor
 from dwd.meta.core.shard.outbox.commands import PeekQueue
 from dwd.meta.core.shard.outbox.rows import ROW_OVERHEAD_BYTES
+from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.replication.commands import ForgetBucket, ShareBucket
 from dwd.meta.core.shard.replication.queries import FeedPage
 from dwd.meta.core.shard.resharding import merge, trim
 from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.core.shard.upload_queries import ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.store.mirrors import PAGES_A_STEP
 from dwd.meta.store.state_hash import LOCAL_TABLES

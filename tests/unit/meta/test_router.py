@@ -22,7 +22,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, Stamp
 from dwd.meta.core.command_versions import SINCE
-from dwd.meta.core.control.operator_commands import RevokeOperator
+from dwd.meta.core.control.commands import RevokeOperator
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.queries import HeadObject, ObjectAnswer

@@ -26,6 +26,8 @@ from dwd.meta.core.shard.commands import (
     StageBlocks,
     TrimTombstones,
     UnsealBucket,
+    UpdateBlock,
+    UpdateBlocks,
 )
 from dwd.meta.core.shard.queries import (
     BlockPage,
@@ -40,7 +42,6 @@ from dwd.meta.core.shard.queries import (
     ListObjects,
     RepairPage,
 )
-from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.versions import NEWEST, OLDEST
 from tests.fakes.meta_group import EPOCH_MS, Group, block
 

@@ -9,9 +9,8 @@ import pytest
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import Stamp
-from dwd.meta.core.shard.commands import AckGc, CopyInsideShard, DeleteObject, PutObject, ReplaceBlock
+from dwd.meta.core.shard.commands import AckGc, CopyInsideShard, DeleteObject, PutObject, ReplaceBlock, UpdateBlock
 from dwd.meta.core.shard.queries import BucketBlocks, FindBlocks, GcPage, GetCounts, GetObject, RepairPage
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from tests.fakes.meta_group import EPOCH_MS, Group, block
 
 LATE = Stamp(1 << 62)

@@ -19,8 +19,7 @@ from dwd.meta.core.shard.commands import (
     ExpireAbandoned,
     PutPart,
 )
-from dwd.meta.core.shard.queries import GcPage, GetObject, GetPartBounds, GetUsage
-from dwd.meta.core.shard.upload_queries import ListParts, ListUploads
+from dwd.meta.core.shard.queries import GcPage, GetObject, GetPartBounds, GetUsage, ListParts, ListUploads
 from tests.fakes.meta_group import Group, block
 
 FAR = Stamp(1 << 62)

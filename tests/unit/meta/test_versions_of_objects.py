@@ -22,15 +22,24 @@ from dwd.meta.core.shard.commands import (
     CreateUpload,
     DeleteObject,
     DeleteSeen,
+    DeleteVersion,
+    DescribeObject,
     ExpireAbandoned,
+    LockVersion,
     Precondition,
     PutObject,
     PutPart,
 )
-from dwd.meta.core.shard.queries import GcPage, GetObject, GetUsage, HeadObject, ListObjects, ListVersions
+from dwd.meta.core.shard.queries import (
+    FindCompleted,
+    GcPage,
+    GetObject,
+    GetUsage,
+    HeadObject,
+    ListObjects,
+    ListVersions,
+)
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.upload_queries import FindCompleted
-from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.versions import NEWEST
 from tests.fakes.meta_group import EPOCH_MS, Group, block
 from tests.fakes.virtual_time import SeededRng

@@ -25,8 +25,7 @@ from dwd.meta.core.shard.commands import (
     PutPart,
     StageBlocks,
 )
-from dwd.meta.core.shard.queries import ChangesPage, GetCounts
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import ChangesPage, GetCounts, ListUploads
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.deletion import delete_bucket
 from dwd.meta.workers.deletion import DeletionWorker

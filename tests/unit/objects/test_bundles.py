@@ -17,7 +17,7 @@ from dwd.api.admin.rpc.objects import neighbours
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.blocks.healing.bundle_worker import BundleWorker
-from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
+from dwd.meta.core.shard.commands import DueBlocks, Moved, MoveVersions
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.state import Shard
 from dwd.objects.core.ranges import RangeRequest

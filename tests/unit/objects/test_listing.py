@@ -8,9 +8,8 @@ from typing import Any
 import pytest
 
 from dwd.base.ids import LogIndex, Stamp
-from dwd.meta.core.shard.queries import ListAnswer, VersionsAnswer
+from dwd.meta.core.shard.queries import ListAnswer, UploadsAnswer, VersionsAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
-from dwd.meta.core.shard.upload_queries import UploadsAnswer
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.values import ListRequest, ObjectHeaders, VersionRequest
 from tests.fakes.loop_watch import in_short_turns

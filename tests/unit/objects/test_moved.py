@@ -11,8 +11,7 @@ from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import BlockId, stamp_of
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
-from dwd.meta.core.control.commands import SetBucketPolicy
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument, SetBucketPolicy
 from dwd.meta.core.control.documents import ENABLED, VERSIONING
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket
 from dwd.meta.core.shard.queries import BlockPage

@@ -15,7 +15,7 @@ import pytest
 from dwd.base.errors import Conflict, DwError
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
-from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode

@@ -12,10 +12,9 @@ from typing import assert_never
 from dwd.base.errors import AlreadyExists, Busy, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.limits import KEY_BYTES_MAX
-from dwd.meta.core.control.api_token_commands import ApiTokenCommand, CreateApiToken, RevokeApiToken
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, ScopeAccess, TokenRole, TokenScope
+from dwd.meta.core.control.commands import ApiTokenCommand, CreateApiToken, RevokeApiToken
 from dwd.meta.core.control.queries import ApiTokenAnswer, ApiTokensAnswer, ListApiTokens
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope
 from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_version

@@ -21,24 +21,26 @@ from dwd.meta.core.control import (
     reshardings,
     users,
 )
-from dwd.meta.core.control.api_token_commands import ApiTokenCommand
-from dwd.meta.core.control.authority_commands import AuthorityCommand
-from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.commands import (
+    ApiTokenCommand,
+    AuthorityCommand,
+    DocumentCommand,
+    JobCommand,
+    KeyCommand,
+    MapCommand,
+    OperatorCommand,
+    QuotaCommand,
+    RemoteCommand,
+)
 from dwd.meta.core.control.events import event_writer
 from dwd.meta.core.control.events import implied as events
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.job_commands import JobCommand
-from dwd.meta.core.control.key_commands import KeyCommand
-from dwd.meta.core.control.operator_commands import OperatorCommand
 from dwd.meta.core.control.protections import local as protections
-from dwd.meta.core.control.quota_commands import QuotaCommand
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
-from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.replication import apply as shared
 from dwd.meta.core.control.replication import local_changes
 from dwd.meta.core.control.replication.commands import FederationCommand
-from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.slo_counters import table as tallies

@@ -11,7 +11,7 @@ from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import NodeId, Stamp
-from dwd.meta.core.control.authority_commands import (
+from dwd.meta.core.control.commands import (
     AuthorityCommand,
     DropAuthority,
     StageAuthority,

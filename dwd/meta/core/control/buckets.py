@@ -10,11 +10,11 @@ from dwd.meta.core.control.commands import (
     CancelDeleteBucket,
     CreateBucket,
     FinishDeleteBucket,
+    Holder,
     SetBucketAtRest,
     SetBucketPolicy,
 )
 from dwd.meta.core.control.keyring_version import require_present
-from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import AtRest, BucketState, Encryption
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_name

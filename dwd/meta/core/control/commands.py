@@ -6,31 +6,30 @@ can be told apart from a different request.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from enum import IntEnum
 
-from dwd.base.ids import ClusterId, DeviceId, LayoutEpoch, NodeId, ShardEpoch
+from dwd.base.ids import ClusterId, DeviceId, GroupId, JobId, LayoutEpoch, NodeId, ShardEpoch
 from dwd.base.policy import Criticality, Tier
-from dwd.meta.core.control.api_token_commands import ApiTokenCommand
-from dwd.meta.core.control.authority_commands import AuthorityCommand
-from dwd.meta.core.control.document_commands import DocumentCommand
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.job_commands import JobCommand
-from dwd.meta.core.control.key_commands import KeyCommand
-from dwd.meta.core.control.operator_commands import OperatorCommand
-from dwd.meta.core.control.quota_commands import QuotaCommand
+from dwd.meta.core.control.job_rows import JobArgument, JobPlan, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
-from dwd.meta.core.control.remote_commands import RemoteCommand
 from dwd.meta.core.control.replication.commands import FederationCommand
-from dwd.meta.core.control.resharding_commands import MapCommand
 from dwd.meta.core.control.rows import (
     PLAIN,
     AtRest,
+    BoxChange,
     DeviceState,
     Domain,
+    KeySource,
     Liveness,
     NodeAddresses,
     NodeStanding,
+    Role,
+    SealedRing,
     ShardRange,
     Standing,
+    TokenRole,
+    TokenScope,
 )
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.slo_counters.commands import AddTallies
@@ -327,6 +326,381 @@ class SetShardMap:
     epoch: ShardEpoch
     ranges: tuple[ShardRange, ...]
 
+
+# Commands that keep documents of buckets.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetBucketDocument:
+    """Keep a document of the bucket, in place of the one of that kind; empty: remove it. `fenced`: objects depend on
+    it, so the bucket gets a new epoch (Receipt.count), which the shards must be told. What it is already changes
+    nothing.
+    Receipt.existed: there was one. Refused: NotFound; Busy meta.bucket_sealed; InvalidArgument meta.blob_length.
+    """
+
+    bucket: str
+    kind: str
+    document: bytes
+    fenced: bool = False
+    replaces: bytes | None = None
+    """Unless the present document is this one, the command is refused: Conflict meta.document_changed. Daemons before
+    version 17 do not know the field, so it is set only from then on.
+    """
+
+
+DocumentCommand = SetBucketDocument
+
+
+# Commands about how much buckets and users may store.
+
+REPLACES_VERSION = 19
+
+
+class Holder(IntEnum):
+    """Whose quota it is."""
+
+    BUCKET = 0
+    USER = 1
+    """Of all buckets that the user owns, together."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Quota:
+    """The most that may be stored, all versions counted; 0: as much as there is room for."""
+
+    bytes: int = 0
+    objects: int = 0
+
+
+NO_QUOTA = Quota()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetQuota:
+    """Receipt.existed: there was one. Refused: NotFound; InvalidArgument."""
+
+    holder: Holder
+    name: str
+    quota: Quota
+    all_regions: bool = False
+    """It is the quota of the federation, which holds beside that of this region."""
+    replaces: Quota | None = None
+    """Unless this is the present quota: Conflict meta.quota_changed. It is set from REPLACES_VERSION on."""
+
+
+QuotaCommand = SetQuota
+
+
+# Commands about named keys and the rotation of the cluster's keyring.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CreateNamedKey:
+    """Refused: AlreadyExists; Busy (too many; meta.keyring_stale)."""
+
+    name: str
+    sealed_key: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetNamedKeyState:
+    """Refused: NotFound."""
+
+    name: str
+    standing: Standing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RotateKeyring:
+    """A new version of the cluster's keys: every node's copy of the ring at once, compare-and-swap. Boxes sealed with
+    an older version are refused from here on. Refused: Conflict meta.keyring_changed (`version` is not one more than
+    the present one, or `rings` does not name the nodes there are).
+    """
+
+    version: int
+    rings: tuple[SealedRing, ...] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RewrapBoxes:
+    """Put boxes of the present version in the place of older ones that hold the same. What changed meanwhile, or is
+    gone, is left alone. Receipt.count: how many were. Refused: Busy meta.keyring_stale.
+    """
+
+    boxes: tuple[BoxChange, ...] = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetireKeys:
+    """Every node's ring without the versions before `version`, the present one. Refused: Conflict meta.keyring_in_use
+    while a box names one of them, meta.keyring_changed as RotateKeyring.
+    """
+
+    version: int
+    rings: tuple[SealedRing, ...] = field(repr=False)
+
+
+KeyCommand = CreateNamedKey | SetNamedKeyState | RotateKeyring | RewrapBoxes | RetireKeys
+
+
+# Commands about the cluster's certificate authorities. They need version AUTHORITIES_VERSION of control.
+
+AUTHORITIES_VERSION = 2
+"""The version of control that has them: a binary that does not know it must never meet these commands."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StageAuthority:
+    """Everybody trusts it from here on, beside the one that signs. Staged already: nothing happens. Refused: Conflict
+    meta.authority_staged (another one is); Busy (too many, meta.keyring_stale).
+    """
+
+    name: str
+    certificate: bytes
+    sealed_key: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SwitchAuthority:
+    """The staged authority `name` signs from here on, and `old`, which did, is only trusted. `nodes` trust the new one:
+    they must be all there are. Done already: nothing happens. Refused: NotFound; Conflict meta.authority_changed.
+    """
+
+    name: str
+    old: str
+    nodes: tuple[NodeId, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DropAuthority:
+    """Nobody trusts it any more: one that signed before, or one that was staged. `nodes` have certificates of another:
+    they must be all there are. Not there: nothing happens. Refused: Conflict meta.authority_changed.
+    """
+
+    name: str
+    nodes: tuple[NodeId, ...]
+
+
+AuthorityCommand = StageAuthority | SwitchAuthority | DropAuthority
+
+
+# Commands about operators: who may call the admin service, and as what. All need version 4 of control.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddOperator:
+    """Admit an operator by `key`, SHA-256 of its public key. The same name, role and key again renews it
+    (Receipt.existed); a revoked name may come back with another key. `replace`: also a name that is in force, whose
+    former key is out of force from then on.
+
+    Refused: AlreadyExists meta.operator_exists; Conflict meta.operator_key_revoked; Busy (too many); SafetyRefused
+    meta.last_admin (a replacement that leaves none).
+    """
+
+    name: str
+    role: Role
+    key: bytes
+    expires_unix_ms: int
+    added_by: str
+    replace: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RenewOperator:
+    """A new certificate for the same key. Refused: NotFound; PermissionDenied meta.operator_revoked / meta.operator_key
+    (the name goes by another key now).
+    """
+
+    name: str
+    key: bytes
+    expires_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevokeOperator:
+    """Its certificates are refused from then on, wherever this is known. Receipt.existed: they were already. Refused:
+    NotFound; SafetyRefused meta.last_admin.
+    """
+
+    name: str
+
+
+OperatorCommand = AddOperator | RenewOperator | RevokeOperator
+
+
+# Commands about API tokens. All need a control that has them (dwd.meta.core.control.api_tokens).
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CreateApiToken:
+    """Refused: InvalidArgument; AlreadyExists meta.api_token_exists; NotFound meta.no_such_user; Busy (too many)."""
+
+    token: str
+    name: str
+    role: TokenRole
+    user: str
+    scopes: tuple[TokenScope, ...]
+    digest: bytes = field(repr=False)
+    expires_unix_ms: int
+    created_by: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RevokeApiToken:
+    """The token is refused from then on, wherever this is known. Receipt.existed: it was already. Refused: NotFound."""
+
+    token: str
+
+
+ApiTokenCommand = CreateApiToken | RevokeApiToken
+
+
+# Commands about other S3 servers.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetRemote:
+    """Know a remote, or know it anew: jobs that use it go on with the new keys. Receipt.existed. Refused: Busy (too
+    many; meta.keyring_stale), InvalidArgument.
+    """
+
+    name: str
+    endpoint: str
+    region: str
+    virtual_host: bool
+    authority: bytes
+    source: KeySource
+    profile: str
+    access_key: str
+    sealed_keys: bytes = field(repr=False)
+    changed_by: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoveRemote:
+    """Forget a remote and its keys. Refused: NotFound; Conflict meta.remote_in_use while a live job names it."""
+
+    name: str
+
+
+RemoteCommand = SetRemote | RemoveRemote
+
+
+# Splits and merges as control knows them, from version 15 on. A resharding is named by its first child's group id.
+
+SHARD_BUSY = "shard.busy"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BeginResharding:
+    """Reserves one shard to be cut at `cut`, or two neighbours to be joined, and group ids for the children.
+
+    Repeatable for one job. Receipt.count names the resharding. Refused: Conflict SHARD_BUSY, NotFound shard.unknown,
+    InvalidArgument.
+    """
+
+    job: JobId
+    parents: tuple[GroupId, ...]
+    cut: bytes = b""
+    voters: tuple[NodeId, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoteResharding:
+    """Says that a voter is ready for the parents to close, or with `born` that it runs the children."""
+
+    resharding: int
+    node: NodeId
+    born: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PublishResharding:
+    """Puts the children in their parents' place in the map. Each has committed under a leader of its own."""
+
+    resharding: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndResharding:
+    """Forgets a resharding that is published, or that its first parent has called off."""
+
+    resharding: int
+
+
+MapCommand = BeginResharding | NoteResharding | PublishResharding | EndResharding
+
+
+# Commands of control about jobs. Every one but CreateJob and AskJob names the lease it is sent under.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CreateJob:
+    """Receipt.count: the job's id; Receipt.existed: a live job of this kind with these arguments, which stays as it
+    is. The oldest jobs that are over are forgotten. Refused: InvalidArgument (bounds; job.plan_hash), Busy job.live.
+    """
+
+    kind: str
+    arguments: tuple[JobArgument, ...]
+    plan: JobPlan
+    plan_hash: str
+    asked_by: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaseJob:
+    """`node` runs the job for `lease_ms` from this entry's stamp on; a lease that expired, or whose node is DOWN, is
+    taken over. Receipt.count: the lease's epoch.
+    Refused: NotFound; Conflict job.leased (another holds it), job.not_leasable (paused or over).
+    """
+
+    job: JobId
+    node: NodeId
+    lease_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReportJob:
+    """How far the step is; the lease begins anew. `lease_ms` 0 gives the job back. A job never returns to an earlier
+    step. Refused: Conflict job.fenced, InvalidArgument.
+    """
+
+    job: JobId
+    epoch: int
+    step: int
+    done: int
+    total: int
+    blocker: str
+    cursor: bytes
+    lease_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FinishJob:
+    """`state` DONE, or FAILED with its error, or CANCELLED once undone. Refused: Conflict job.fenced."""
+
+    job: JobId
+    epoch: int
+    state: JobState
+    result: str = ""
+    error_code: str = ""
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskJob:
+    """An operator's wish. It takes the lease away: the runner notices, and nothing it still sends takes effect.
+    What is so already stays so. Refused: NotFound; Conflict job.over, job.cancelling.
+    """
+
+    job: JobId
+    wish: JobWish
+
+
+JobCommand = CreateJob | LeaseJob | ReportJob | FinishJob | AskJob
+
+
+# The unions of all the above.
 
 UserCommand = (
     CreateUser

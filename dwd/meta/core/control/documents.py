@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, Stamp
-from dwd.meta.core.control.document_commands import DocumentCommand
+from dwd.meta.core.control.commands import DocumentCommand
 from dwd.meta.core.control.queries import BucketDocument, BucketDocumentsAnswer
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.control.state import Control, Part, check_name

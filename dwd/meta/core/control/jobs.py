@@ -19,7 +19,7 @@ from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import JobId, job_name, stamp_ms
-from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, JobCommand, LeaseJob, ReportJob
+from dwd.meta.core.control.commands import AskJob, CreateJob, FinishJob, JobCommand, LeaseJob, ReportJob
 from dwd.meta.core.control.job_rows import (
     LEASABLE,
     OVER,

@@ -14,7 +14,7 @@ from typing import assert_never
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import Stamp
 from dwd.meta.core.control import authorities, remotes
-from dwd.meta.core.control.key_commands import (
+from dwd.meta.core.control.commands import (
     CreateNamedKey,
     KeyCommand,
     RetireKeys,

@@ -14,7 +14,7 @@ from typing import assert_never
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
-from dwd.meta.core.control.operator_commands import AddOperator, OperatorCommand, RenewOperator, RevokeOperator
+from dwd.meta.core.control.commands import AddOperator, OperatorCommand, RenewOperator, RevokeOperator
 from dwd.meta.core.control.queries import OperatorsAnswer
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.meta.core.control.state import Control, Part, check_name, check_text

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, Stamp
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
-from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.base.ids import DeviceId, JobId, LayoutEpoch, NodeId, Stamp
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import (
     AccessKeyRow,
+    ApiTokenRow,
     AuthorityRow,
     BoxKind,
     BucketRow,
@@ -19,6 +19,7 @@ from dwd.meta.core.control.rows import (
     NamedKeyRow,
     NodeRow,
     OperatorRow,
+    RemoteRow,
     RemovedNodeRow,
     SealedBox,
     SettingRow,
@@ -246,3 +247,35 @@ class JoinTokenAnswer:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetJoinToken(Query[JoinTokenAnswer]):
     token: str
+
+
+# Questions about jobs.
+
+NEWEST = JobId(0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobAnswer:
+    job: JobRow | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetJob(Query[JobAnswer]):
+    job: JobId
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JobsAnswer:
+    jobs: tuple[JobRow, ...]
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListJobs(Query[JobsAnswer]):
+    """Newest first, those before `before` (0: from the newest on); only live ones unless `over`."""
+
+    before: JobId = NEWEST
+    limit: int = 100
+    over: bool = False
+    kind: str = ""
+    """Only this one, unless empty."""

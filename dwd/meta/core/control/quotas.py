@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.state import Control, Part

@@ -12,7 +12,6 @@ from dwd.meta.core.control import (
     api_tokens,
     authorities,
     documents,
-    job_queries,
     keys,
     operators,
     queries,
@@ -99,9 +98,9 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return events.answer(reader, query)
         case queries.GetJoinToken():
             return join_token(reader, query.token)
-        case job_queries.GetJob():
+        case queries.GetJob():
             return read_jobs.job(reader, query.job)
-        case job_queries.ListJobs():
+        case queries.ListJobs():
             return read_jobs.jobs(reader, query)
         case _ if isinstance(query, FederationQuery):
             return shared.answer(reader, query)

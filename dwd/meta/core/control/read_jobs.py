@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dwd.base.ids import JobId, NodeId, Stamp
-from dwd.meta.core.control.job_queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.control.job_rows import OVER, JobRow, JobState, decode_arguments, decode_plan
+from dwd.meta.core.control.queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.tx import Reader, Row
 
 PAGE_MAX = 100

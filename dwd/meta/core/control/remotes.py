@@ -12,11 +12,11 @@ from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
+from dwd.meta.core.control.commands import RemoteCommand, RemoveRemote, SetRemote
 from dwd.meta.core.control.job_rows import OVER, decode_arguments
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.queries import RemotesAnswer
-from dwd.meta.core.control.remote_commands import RemoteCommand, RemoveRemote, SetRemote
-from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.meta.core.control.state import Control, Part, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version

@@ -12,7 +12,7 @@ from typing import assert_never
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import AUDIT_GROUP, GroupId, ShardEpoch
 from dwd.meta.core import pins
-from dwd.meta.core.control import resharding_commands as commands
+from dwd.meta.core.control import commands
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import SHARDS_MAX, Resharding, ShardMap
 from dwd.meta.core.control.state import Control, Part

@@ -11,12 +11,12 @@ from dwd.meta.core.control.commands import (
     CreateUser,
     DeleteAccessKey,
     DeleteUser,
+    Holder,
     SetAccessKeyState,
     SetUserState,
     UseJoinToken,
 )
 from dwd.meta.core.control.keyring_version import require_present
-from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt

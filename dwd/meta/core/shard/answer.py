@@ -7,10 +7,8 @@ from typing import get_args
 from dwd.base.errors import VersionRefused
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import (
-    aging_commands,
     archive,
-    archive_commands,
-    class_commands,
+    commands,
     completed,
     cursors,
     holdings,
@@ -22,7 +20,6 @@ from dwd.meta.core.shard import (
     read_objects,
     read_uploads,
     read_versions,
-    upload_queries,
 )
 from dwd.meta.core.shard.bundles import read as read_bundles
 from dwd.meta.core.shard.bundles.commands import FindBundle, FindNames, NextDueBundle
@@ -61,8 +58,8 @@ LONG = (
     queries.GetBlocks,
     queries.GetPartBounds,
     queries.GetObjectParts,
-    upload_queries.ListUploads,
-    upload_queries.ListParts,
+    queries.ListUploads,
+    queries.ListParts,
     queries.GetUsage,
     queries.GetCounts,
     queries.GcPage,
@@ -72,9 +69,9 @@ LONG = (
     queries.FindBlocks,
     queries.CountPlaced,
     queries.ChangesPage,
-    aging_commands.AgedVersions,
-    class_commands.DueBlocks,
-    archive_commands.GetSchemeUse,
+    commands.AgedVersions,
+    commands.DueBlocks,
+    commands.GetSchemeUse,
     *get_args(SharedQuery),
     *get_args(OutboxQuery),
     ScanVersions,
@@ -116,23 +113,23 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
             return read_versions.list_versions(reader, query)
         case ScanObjects():
             return read_scanning.scan(reader, query)
-        case aging_commands.AgedVersions():
+        case commands.AgedVersions():
             return read_aging.aged_versions(reader, query)
-        case class_commands.DueBlocks():
+        case commands.DueBlocks():
             return read_blocks.due_blocks(reader, query)
-        case archive_commands.DueRestores() | archive_commands.GetSchemeUse():
+        case commands.DueRestores() | commands.GetSchemeUse():
             return archive.answer(reader, query)
-        case aging_commands.GetCursor():
+        case commands.GetCursor():
             return cursors.cursor(reader, query)
-        case upload_queries.FindCompleted():
+        case queries.FindCompleted():
             return completed.find(reader, query)
-        case upload_queries.GetUpload():
+        case queries.GetUpload():
             return read_uploads.get_upload(reader, query)
         case queries.GetPart():
             return read_uploads.get_part(reader, query)
-        case upload_queries.ListUploads():
+        case queries.ListUploads():
             return read_uploads.list_uploads(reader, query)
-        case upload_queries.ListParts():
+        case queries.ListParts():
             return read_uploads.list_parts(reader, query)
         case _ if isinstance(query, StrongQuery):
             return read_strong.answer(reader, query)

@@ -21,17 +21,23 @@ from dwd.meta.core.shard import (
     uploads,
     version_changes,
 )
-from dwd.meta.core.shard.aging_commands import ExpireVersions, SetCursor
-from dwd.meta.core.shard.archive_commands import RestoreVersion
-from dwd.meta.core.shard.batch_commands import DeleteVersions
 from dwd.meta.core.shard.bundles.apply import move_members
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.changelog import holds
 from dwd.meta.core.shard.changelog.commands import HistoryCommand, ReleaseHold, SetHold, TrimHistory
-from dwd.meta.core.shard.class_commands import MoveVersions, SettleBlocks
-from dwd.meta.core.shard.extent_commands import SharePart
+from dwd.meta.core.shard.commands import (
+    DeleteVersions,
+    ExpireVersions,
+    MoveVersions,
+    RestoreVersion,
+    SetCursor,
+    SettleBlocks,
+    SharePart,
+    UpdateBlock,
+    UpdateBlocks,
+    VersionCommand,
+)
 from dwd.meta.core.shard.outbox.commands import OutboxCommand, RemoveEvents, SetSubscription
-from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.replication import apply as shared
 from dwd.meta.core.shard.replication.commands import SharedCommand
 from dwd.meta.core.shard.resharding import apply as resharding
@@ -57,7 +63,6 @@ from dwd.meta.core.shard.strong.commands import (
     StrongCommand,
     SweepPacts,
 )
-from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.tx import At
 
 _BlockCommand = (

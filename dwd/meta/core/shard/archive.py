@@ -11,7 +11,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, moves, versions
-from dwd.meta.core.shard.archive_commands import (
+from dwd.meta.core.shard.commands import (
     DueRestores,
     GetSchemeUse,
     Restored,

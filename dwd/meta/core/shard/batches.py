@@ -6,8 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 from dwd.base.limits import BLOCK_BYTES
-from dwd.meta.core.shard.batch_commands import BATCH_MAX
-from dwd.meta.core.shard.commands import INLINE_BLOCKS_MAX
+from dwd.meta.core.shard.commands import BATCH_MAX, INLINE_BLOCKS_MAX
 
 V = TypeVar("V")
 

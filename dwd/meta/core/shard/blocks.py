@@ -24,8 +24,7 @@ from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes
 from dwd.meta.core.shard.bundles import members
-from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock
-from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock, UpdateBlock, UpdateBlocks
 from dwd.meta.core.shard.state import Shard, require_one
 from dwd.meta.core.tx import At, Reader, Row, Value
 

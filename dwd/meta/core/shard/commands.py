@@ -1,4 +1,6 @@
-"""Commands of a shard. Ids that must be unique (uploads, block lists) are chosen at random by the proposer.
+"""The commands of a shard, and the queries that find work for its lifecycle commands.
+
+Ids that must be unique (uploads, block lists) are chosen at random by the proposer.
 
 `bucket_epoch` is the epoch of the bucket's row in control that the proposer looked at: a shard that was told of a
 newer one refuses (Conflict meta.bucket_stale, retryable after a fresh look), a sealed one with Busy meta.bucket_sealed.
@@ -11,21 +13,16 @@ from dataclasses import dataclass, field
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
-from dwd.meta.core.shard.aging_commands import AgingCommand
-from dwd.meta.core.shard.archive_commands import RestoreVersion
-from dwd.meta.core.shard.batch_commands import DeleteVersions
+from dwd.meta.core.query import Query
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.changelog.commands import HistoryCommand
-from dwd.meta.core.shard.class_commands import ClassCommand
-from dwd.meta.core.shard.extent_commands import SharePart
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
-from dwd.meta.core.shard.repair_commands import UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.replication.commands import SharedCommand, SharedKeyedCommand
 from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore.commands import PlacingCommand
-from dwd.meta.core.shard.rows import Room
+from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, Room
 from dwd.meta.core.shard.strong.commands import StrongCommand, StrongKeyedCommand
-from dwd.meta.core.shard.version_commands import VersionCommand
 
 INLINE_BLOCKS_MAX = 64
 """Blocks a command may carry; an object of more stages them in a list first."""
@@ -343,6 +340,372 @@ class SweepFences:
     over: tuple[JobId, ...]
     below: JobId
 
+
+# Commands to one version of an object: delete it, lock it, change what is said of it.
+
+REPLACES_VERSION = 19
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeleteVersion:
+    """Delete this version for good; the one before becomes the latest. Receipt.existed, .count: its name, .more: it was
+    a delete marker. Refused: PermissionDenied objects.locked, unless `bypass` lets it pass governance.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    version: int
+    """A stamp or NULL_VERSION."""
+    bypass: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LockVersion:
+    """Lock a version until a time, or change that (`retention`), and hold it or not (`hold`); None leaves what is.
+    Receipt.count: its name. Refused: NotFound objects.no_such_version; PermissionDenied objects.locked where the lock
+    would become weaker: never in compliance, in governance only with `bypass`; InvalidArgument meta.lock.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    version: int
+    """A stamp, NULL_VERSION or LATEST."""
+    retention: Lock | None = None
+    """Its `hold` does not count."""
+    hold: bool | None = None
+    bypass: bool = False
+    replaces: Lock | None = None
+    """Unless this is the present lock: Conflict meta.object_changed. It is set from REPLACES_VERSION of control on."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DescribeObject:
+    """Take these headers for those that the object had when it was `seen`. Receipt.count: its version. Refused:
+    NotFound objects.no_such_key; Conflict meta.object_changed.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    version: int
+    """As in HeadObject."""
+    headers: bytes
+    seen: LogIndex
+    """ObjectRow.changed, of the row that the headers were made from."""
+
+
+VersionCommand = DeleteVersion | LockVersion | DescribeObject
+
+
+# The command that deletes many versions at once.
+
+DELETE_VERSIONS_VERSION = 15
+BATCH_MAX = 250
+"""The versions that one command takes, and the blocks that it gives up: some ten milliseconds of the shard's thread."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedVersion:
+    key: str
+    version: int
+    """A stamp, NULL_VERSION or CURRENT."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeleteVersions:
+    """Deletes up to BATCH_MAX versions for good, in the order given. Receipt.count says how many went.
+
+    A version stays if it is locked or was written after `until`. So does a delete marker that still hides a version.
+    Unless `marking` is OFF, nothing is deleted: each current version gets a delete marker, as a client would give it.
+    """
+
+    bucket: str
+    bucket_epoch: int
+    until: Stamp
+    marking: Versioning
+    versions: tuple[NamedVersion, ...]
+
+
+# Commands that name bytes which are stored already.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SharePart:
+    """Replaces the part of that number with `size` bytes from `offset` on of an object of the same bucket.
+
+    `staged` is a random list id. Neither the source nor the upload may be sealed, and the range has at most
+    BLOCKS_PER_ROW_MAX extents. Refused: NotFound objects.no_such_upload; Conflict meta.source_changed; InvalidArgument.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    upload: str
+    number: int
+    size: int
+    etag: str
+    staged: int
+    source_key: str
+    source_version: int
+    source_seen: LogIndex
+    """When the source's row had changed last, as the caller read it."""
+    offset: int
+
+
+# Commands by which repair tells a shard where the fragments of its blocks are.
+
+NEVER = Stamp(0)
+UPDATE_BLOCKS_VERSION = 14
+"""The version of a shard from which on it knows UpdateBlocks."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpdateBlock:
+    """Compare-and-swap of a block's place: repair says where its fragments are now. `made`: not later than when it
+    began to write fragments that only the new row names; 0: it wrote none. Refused: NotFound meta.no_such_block
+    (deleted meanwhile), Conflict meta.block_changed, meta.repair_too_old, meta.layout_fenced.
+    """
+
+    old: StoredBlock
+    new: StoredBlock
+    made: Stamp = NEVER
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpdateBlocks:
+    """Makes the swaps in order, and stops before the first one that is refused. Receipt.count: swaps made."""
+
+    updates: tuple[UpdateBlock, ...]
+
+
+# Commands and questions of those who walk over a shard's versions by their age: lifecycle rules.
+
+NOW = Stamp(0)
+EXPIRED_MAX = BATCH_MAX
+"""Versions that one command takes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Expired:
+    """A version that is to go, if it still is what it was when that was decided."""
+
+    key: str
+    version: int
+    """Its name: a stamp, or NULL_VERSION, also in a bucket that never kept versions."""
+    seen: LogIndex
+    """ObjectRow.changed."""
+    newer: int
+    """Versions of the key that were newer. 0: it is the latest."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExpireVersions:
+    """The latest version of a key goes as a client's deletion would make it go: behind a delete marker where versions
+    are kept. Others, and a delete marker that is all its key has, are deleted for good. What changed meanwhile, has
+    fewer newer versions than it had, or is locked stays. At most EXPIRED_MAX. Receipt.count: how many went.
+    """
+
+    bucket: str
+    bucket_epoch: int
+    versioning: Versioning
+    versions: tuple[Expired, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetCursor:
+    """Note where a walk over the bucket's rows of this shard stands, for whoever goes on with it; empty: forget it.
+    Receipt.existed. Refused: Busy meta.bucket_sealed.
+    """
+
+    bucket: str
+    name: str
+    value: bytes
+
+
+AgingCommand = ExpireVersions | SetCursor
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AgedVersion:
+    """`noncurrent`: when another version took its place; 0: it is the latest. `newer`: versions of the key that are
+    newer, `newer_objects` those of them that are neither the latest nor delete markers; of both some may be left out
+    past a thousand. `alone`: it is a delete marker, and all its key has.
+    """
+
+    object: ObjectRow
+    noncurrent: Stamp = NOW
+    newer: int = 0
+    newer_objects: int = 0
+    alone: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AgedAnswer:
+    """In order. `more`: go on behind (next_key, next_stamp)."""
+
+    versions: tuple[AgedVersion, ...]
+    scanned: int
+    more: bool
+    next_key: str = ""
+    next_stamp: Stamp = NOW
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AgedVersions(Query[AgedAnswer]):
+    """Versions that are what they are since before `before`: the latest since they were written, others since another
+    one took their place. `kept` False: objects that have no other versions; True: the others, and delete markers. An
+    answer comes after so many rows were looked at, whether or not there was any such version among them.
+    """
+
+    bucket: str
+    prefix: str
+    before: Stamp
+    kept: bool = False
+    after_key: str = ""
+    after_stamp: Stamp = NOW
+    """With `kept`: the version of `after_key` behind which to go on; 0: all of that key is done."""
+    limit: int = 500
+    traces: tuple[bytes, ...] = ()
+    """If there are any, the answer may leave out versions whose headers hold none of them."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CursorAnswer:
+    """Empty: there is none."""
+
+    value: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetCursor(Query[CursorAnswer]):
+    bucket: str
+    name: str
+
+
+# Commands and questions about the storage classes that blocks are stored for.
+
+MOVED_MAX = 64
+"""Versions that one command takes: it carries their headers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Moved:
+    """A version that gets another class, if it still is what it was when that was decided."""
+
+    key: str
+    version: int
+    """Its name: a stamp, or NULL_VERSION, also in a bucket that never kept versions."""
+    seen: LogIndex
+    """ObjectRow.changed."""
+    headers: bytes
+    """What is said of it from now on: the class among the rest."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MoveVersions:
+    """These versions are of another storage class from now on, and their blocks are due to be stored as it means; those
+    that other objects share stay as they are. What changed meanwhile is left alone. At most MOVED_MAX. Receipt.count:
+    how many moved.
+    """
+
+    bucket: str
+    bucket_epoch: int
+    storage_class: str
+    versions: tuple[Moved, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SettleBlocks:
+    """These blocks are stored as this class wants it. Receipt.count: how many were due; those that got another class
+    meanwhile stay it.
+    """
+
+    blocks: tuple[BlockId, ...]
+    storage_class: str
+
+
+ClassCommand = MoveVersions | SettleBlocks
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DueBlocksAnswer:
+    """By id. `more`: pass the last id as `after`."""
+
+    blocks: tuple[OwnedBlock, ...]
+    more: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DueBlocks(Query[DueBlocksAnswer]):
+    """Blocks whose objects changed their class since they were stored."""
+
+    after: BlockId = FROM_THE_START
+    limit: int = 256
+
+
+# The commands and queries for blocks in remote tiers, and for temporary local copies of archived versions.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoreVersion:
+    """Keep the version's blocks for `storage_class` from now on: for the standard one until the time given, when
+    DueRestores names the version, or for its own again, with a time of 0. What changed meanwhile is left alone; `seen`
+    0: the version has no such copy any more, and is only named no longer. Receipt.count: 1 where it was done.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    version: Moved
+    """A version of the same key."""
+    storage_class: str
+    until_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Restored:
+    """A version that has a copy here until then, or below 0 a deferred move. `version` is its name."""
+
+    bucket: str
+    key: str
+    version: int
+    until_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestoresAnswer:
+    """The copies that expired first, and when the next one expires (0 if there is none)."""
+
+    restored: tuple[Restored, ...]
+    next_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DueRestores(Query[RestoresAnswer]):
+    """Asks for the versions whose temporary copies have expired."""
+
+    before_unix_ms: int
+    limit: int = 100
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SchemeUse:
+    """Rows of the shard: `blocks` that objects have, and those `given_up` that are yet to be deleted."""
+
+    blocks: int
+    given_up: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetSchemeUse(Query[SchemeUse]):
+    """How many blocks are stored under the scheme."""
+
+    scheme: str
+
+
+# The unions of all the above.
 
 KeyedCommand = (
     PutObject

@@ -8,9 +8,9 @@ from __future__ import annotations
 from dwd.base.ids import Stamp
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions
+from dwd.meta.core.shard.queries import CompletedAnswer, FindCompleted
 from dwd.meta.core.shard.rows import CompletedRow
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.shard.upload_queries import CompletedAnswer, FindCompleted
 from dwd.meta.core.tx import At, Reader, Tx, has_table
 
 _TABLE = """

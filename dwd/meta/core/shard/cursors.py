@@ -11,7 +11,7 @@ from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.numbers import parse_number
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.aging_commands import CursorAnswer, GetCursor, SetCursor
+from dwd.meta.core.shard.commands import CursorAnswer, GetCursor, SetCursor
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 

@@ -11,7 +11,7 @@ from dwd.base.ids import stamp_ms
 from dwd.base.versions import Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects, versions
-from dwd.meta.core.shard.aging_commands import EXPIRED_MAX, Expired, ExpireVersions
+from dwd.meta.core.shard.commands import EXPIRED_MAX, Expired, ExpireVersions
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, versions
-from dwd.meta.core.shard.class_commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
+from dwd.meta.core.shard.commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
 from dwd.meta.core.shard.state import Shard, check_facts
 from dwd.meta.core.tx import At

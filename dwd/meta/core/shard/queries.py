@@ -11,14 +11,16 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.rows import (
     Change,
+    CompletedRow,
     GcRow,
     ObjectRow,
     OwnedBlock,
+    PartRow,
     PlacedBlock,
     ShardCounts,
+    UploadRow,
     Usage,
 )
-from dwd.meta.core.shard.upload_queries import UploadQuery
 
 QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
@@ -380,6 +382,82 @@ class FencesAnswer:
 class GetFences(Query[FencesAnswer]):
     """The jobs that this shard remembers, but for those it knows to be over."""
 
+
+# Questions to a shard about multipart uploads.
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CompletedAnswer:
+    completed: CompletedRow | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FindCompleted(Query[CompletedAnswer]):
+    """What an upload became that was completed not long ago."""
+
+    bucket: str
+    key: str
+    upload: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadAnswer:
+    upload: UploadRow | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetUpload(Query[UploadAnswer]):
+    bucket: str
+    key: str
+    upload: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadsAnswer:
+    """Uploads by (key, initiated, upload), and common prefixes."""
+
+    uploads: tuple[UploadRow, ...]
+    prefixes: tuple[str, ...]
+    truncated: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListUploads(Query[UploadsAnswer]):
+    """Those after (after_key, after_upload); an empty `after_upload` skips all of `after_key`."""
+
+    bucket: str
+    prefix: str = ""
+    delimiter: str = ""
+    after_key: str = ""
+    after_upload: str = ""
+    limit: int = 1_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PartsAnswer:
+    """`upload` None: there is no such upload."""
+
+    upload: UploadRow | None
+    parts: tuple[PartRow, ...]
+    truncated: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListParts(Query[PartsAnswer]):
+    """Parts with a number greater than `after`."""
+
+    bucket: str
+    key: str
+    upload: str
+    after: int = 0
+    limit: int = 1_000
+
+
+UploadQuery = GetUpload | ListParts | FindCompleted
+"""Those about one key."""
+
+
+# The unions of all the above.
 
 KeyedQuery = HeadObject | GetObject | GetBlocks | GetPartBounds | GetObjectParts | GetPart | UploadQuery
 """Queries that the router sends to the owner of their (bucket, key)."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import objects, versions
-from dwd.meta.core.shard.aging_commands import NOW, AgedAnswer, AgedVersion, AgedVersions
+from dwd.meta.core.shard.commands import NOW, AgedAnswer, AgedVersion, AgedVersions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
 from dwd.meta.core.shard.read_objects import page_limit
 from dwd.meta.core.shard.resharding import bounds

@@ -8,7 +8,7 @@ from dwd.base.blocks import placement_of
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, LayoutEpoch, Stamp
 from dwd.meta.core.shard import blocks, classes
-from dwd.meta.core.shard.class_commands import DueBlocks, DueBlocksAnswer
+from dwd.meta.core.shard.commands import DueBlocks, DueBlocksAnswer
 from dwd.meta.core.shard.queries import (
     QUERY_PAGE_MAX,
     BlockPage,

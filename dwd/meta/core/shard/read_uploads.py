@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from dwd.base.ids import LogIndex, Stamp
-from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetPart, ObjectAnswer
-from dwd.meta.core.shard.ranges import common_prefix, successor
-from dwd.meta.core.shard.read_objects import cover, page_limit, walk_list
-from dwd.meta.core.shard.resharding import bounds
-from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
-from dwd.meta.core.shard.upload_queries import (
+from dwd.meta.core.shard.queries import (
+    PAGE_BYTES_MAX,
+    QUERY_PAGE_MAX,
+    GetPart,
     GetUpload,
     ListParts,
     ListUploads,
+    ObjectAnswer,
     PartsAnswer,
     UploadAnswer,
     UploadsAnswer,
 )
+from dwd.meta.core.shard.ranges import common_prefix, successor
+from dwd.meta.core.shard.read_objects import cover, page_limit, walk_list
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
 from dwd.meta.core.tx import Reader, Row
 
 _COLUMNS = "bucket, key, upload, initiated, headers, checksum, sealing"

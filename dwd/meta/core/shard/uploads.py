@@ -32,12 +32,11 @@ from dwd.meta.core.shard.commands import (
     CompleteUpload,
     CreateUpload,
     PutPart,
+    SharePart,
 )
-from dwd.meta.core.shard.extent_commands import SharePart
-from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.queries import FindCompleted, GetObject
 from dwd.meta.core.shard.rows import CompletedRow
 from dwd.meta.core.shard.state import Shard, check_facts, check_sealing
-from dwd.meta.core.shard.upload_queries import FindCompleted
 from dwd.meta.core.tx import At
 
 UPLOADS_PER_KEY_MAX = 1_000

@@ -13,10 +13,17 @@ from dwd.base.ids import stamp_ms
 from dwd.base.versions import CURRENT, LATEST, Lock, LockMode, Versioning, is_displaced
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import versions
-from dwd.meta.core.shard.batch_commands import BATCH_MAX, DeleteVersions, NamedVersion
+from dwd.meta.core.shard.commands import (
+    BATCH_MAX,
+    DeleteVersion,
+    DeleteVersions,
+    DescribeObject,
+    LockVersion,
+    NamedVersion,
+    VersionCommand,
+)
 from dwd.meta.core.shard.replication import local_writes
 from dwd.meta.core.shard.state import Shard, check_facts
-from dwd.meta.core.shard.version_commands import DeleteVersion, DescribeObject, LockVersion, VersionCommand
 from dwd.meta.core.tx import At
 
 

@@ -25,8 +25,8 @@ from dwd.base.versions import NULL_VERSION, displaced_name, is_displaced
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.anti_entropy_queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, Copy, MergeRemote
+from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import HERE, SharedEntry
 from dwd.meta.core.shard.strong.commands import GetPactMarks
 from dwd.regions.membership.ports import Links

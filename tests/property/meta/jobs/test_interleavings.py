@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import RunningJob

@@ -18,8 +18,7 @@ from dwd.base.versions import NULL_VERSION
 from dwd.blocks.healing.class_worker import ClassWorker
 from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.shard.class_commands import DueBlocks, Moved, MoveVersions
-from dwd.meta.core.shard.commands import ReplaceBlock
+from dwd.meta.core.shard.commands import DueBlocks, Moved, MoveVersions, ReplaceBlock
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import NEWEST
 from dwd.runtime.worker import Progress

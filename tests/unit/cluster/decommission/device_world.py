@@ -36,9 +36,8 @@ from dwd.meta.core.control.commands import (
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.meta.core.shard.answer import answer
-from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.commands import PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import BlockPage
-from dwd.meta.core.shard.repair_commands import UpdateBlock
 from dwd.meta.jobs.kinds import JobKind
 from dwd.node.control_topology import ControlTopology
 from tests.fakes.job_cluster import JobCluster, JobNode

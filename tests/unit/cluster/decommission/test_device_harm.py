@@ -9,8 +9,7 @@ import pytest
 from dwd.base.ids import NodeId
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.cluster.decommission import device_drain
-from dwd.meta.core.control.commands import ApplyLayout
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import ApplyLayout, AskJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState
 from tests.fakes.job_cluster import JobCluster

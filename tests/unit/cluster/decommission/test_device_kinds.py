@@ -13,8 +13,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused, 
 from dwd.base.ids import NodeId
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.cluster.decommission import device_drain
-from dwd.meta.core.control.commands import ApplyLayout, SetDeviceDraining
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import ApplyLayout, AskJob, SetDeviceDraining
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState
 from dwd.meta.jobs.kinds import JobKind

@@ -9,8 +9,7 @@ import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import AUDIT_GROUP, GroupId, NodeId
-from dwd.meta.core.control.commands import SetNodeLiveness, SetNodeStanding, SetSetting
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob, SetNodeLiveness, SetNodeStanding, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
 from dwd.meta.core.pins import Pin, encode_pin, setting_of

@@ -13,8 +13,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId, hex_id
 from dwd.meta.core import pins
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import JobPlan

@@ -17,9 +17,8 @@ from dwd.cluster.survival.autopilot import Autopilot
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.maintenance import Maintenance
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
-from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.commands import AskJob, CreateJob, SetSetting
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.job_commands import AskJob, CreateJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow
 from tests.unit.cluster.survival.site import Site, site, virtual

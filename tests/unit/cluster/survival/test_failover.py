@@ -15,8 +15,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.core.snapshot import BlockCounts
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement, not_leading
-from dwd.meta.core.control.commands import UpdateNode
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses

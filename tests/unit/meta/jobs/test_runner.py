@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.ids import JobId, NodeId, job_name
-from dwd.meta.core.control.job_commands import AskJob, LeaseJob, ReportJob
+from dwd.meta.core.control.commands import AskJob, LeaseJob, ReportJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.queries import GetFences

@@ -12,8 +12,8 @@ import pytest
 
 from dwd.api.admin.quotas import set_quota
 from dwd.base.versions import Lock, LockMode, Versioning
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.documents import OBJECT_LOCK
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import serving
 from dwd.net.middleware.request import Interface, Request

@@ -11,8 +11,7 @@ from dwctl.client import channel_options
 from dwd.api.admin.rpc.middleware.interceptor import GrpcInterceptor
 from dwd.base.errors import PermissionDenied
 from dwd.base.validation.rates import Rate
-from dwd.meta.core.control.api_token_rows import TokenRole
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
 from dwd.node.token_listener import TokenAdmission

@@ -11,12 +11,11 @@ import pytest
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.versions import Lock, LockMode, Versioning
+from dwd.meta.core.control.commands import FinishJob, LeaseJob
 from dwd.meta.core.control.documents import OBJECT_LOCK
-from dwd.meta.core.control.job_commands import FinishJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.batch_commands import DeleteVersions
-from dwd.meta.core.shard.commands import ShardCommand
+from dwd.meta.core.shard.commands import DeleteVersions, ShardCommand
 from dwd.objects.bodies import GivenBody
 from dwd.objects.bulk_delete.core.spec import DELETE, EMPTY
 from dwd.objects.bulk_delete.job import EmptyingKind

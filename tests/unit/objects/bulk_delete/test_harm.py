@@ -18,8 +18,7 @@ from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.answer import answer
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
-from dwd.meta.core.shard.queries import ListVersions
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import ListUploads, ListVersions
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
 from dwd.objects.bulk_delete.core.spec import EMPTY

@@ -13,10 +13,16 @@ import pytest
 
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.shard.archive_commands import DueRestores
 from dwd.meta.core.shard.changelog.commands import SetHold, TrimHistory
-from dwd.meta.core.shard.class_commands import Moved, MoveVersions
-from dwd.meta.core.shard.commands import CopyInsideShard, DeleteObject, Drain, StageBlocks
+from dwd.meta.core.shard.commands import (
+    CopyInsideShard,
+    DeleteObject,
+    Drain,
+    DueRestores,
+    Moved,
+    MoveVersions,
+    StageBlocks,
+)
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.core.headers import DEFAULT, encode_headers
 from dwd.objects.lifecycle.restores import RestoreWorker

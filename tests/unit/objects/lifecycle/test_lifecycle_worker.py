@@ -16,7 +16,7 @@ from dwd.base.errors import NotFound, Unavailable
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.shard.class_commands import DueBlocks
+from dwd.meta.core.shard.commands import DueBlocks
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, Tag, When, encode_rules
 from dwd.objects.lifecycle import scanner, worker
 from dwd.objects.lifecycle.scanner import version_facts

@@ -18,8 +18,7 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, encode_rules
 from dwd.base.units import TIB
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.migrations.commands import LowerVersion
-from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions, GetCursor
-from dwd.meta.core.shard.commands import TrimTombstones
+from dwd.meta.core.shard.commands import Expired, ExpireVersions, GetCursor, TrimTombstones
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import WRITING
 from dwd.net.middleware.request import Interface, Request

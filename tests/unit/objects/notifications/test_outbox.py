@@ -18,10 +18,8 @@ from dwd.base.limits import reserve_of
 from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.document_commands import SetBucketDocument
-from dwd.meta.core.shard.aging_commands import Expired, ExpireVersions
-from dwd.meta.core.shard.class_commands import Moved, MoveVersions
+from dwd.meta.core.control.commands import SetBucketDocument, SetSetting
+from dwd.meta.core.shard.commands import Expired, ExpireVersions, Moved, MoveVersions
 from dwd.meta.core.shard.outbox.commands import ListQueues, SetSubscription
 from dwd.meta.core.shard.outbox.rows import ObjectChange, decode_details, encode_details
 from dwd.meta.core.shard.queries import HeadObject

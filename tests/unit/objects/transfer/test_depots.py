@@ -22,8 +22,7 @@ from dwd.blocks.remote_tiers import LOST
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.archive_commands import DueRestores
-from dwd.meta.core.shard.commands import CopyInsideShard, ShardCommand
+from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ShardCommand
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules

@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import PermissionDenied
 from dwd.base.versions import Versioning
 from dwd.meta.core.control import commands as c
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.rows import Standing

@@ -19,8 +19,8 @@ from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication
 from dwd.base.versions import is_displaced
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.events.commands import Severity
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.conflict_commands import Keep

@@ -15,8 +15,8 @@ from aiohttp import test_utils, web
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.regions import FederationConfig, RegionState
-from dwd.meta.core.control.remote_commands import SetRemote
-from dwd.meta.core.control.remote_rows import KeySource
+from dwd.meta.core.control.commands import SetRemote
+from dwd.meta.core.control.rows import KeySource
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.access.public import NOTHING_BLOCKED
 from dwd.objects.access.stored_format import BLOCK, POLICY, encode_block

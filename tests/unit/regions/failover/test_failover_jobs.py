@@ -16,8 +16,7 @@ from dwd.base.failovers import FailoverKind, Outcome
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.replication.commands import SetWriteGate
 from dwd.meta.core.shard.replication.rows import Slot

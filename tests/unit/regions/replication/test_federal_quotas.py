@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.quotas import quota_of, set_quota
-from dwd.meta.core.control.quota_commands import Holder, Quota
+from dwd.meta.core.control.commands import Holder, Quota
 from dwd.objects import quotas
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import USER, federation

@@ -20,7 +20,7 @@ from dwd.api.rest.core.problems import problem_of
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.versions import Versioning
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.shard.replication import read_key
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.objects.authentication import Credential

@@ -15,9 +15,9 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import DAY_MS, MIB
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.meta import deletion
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.shard.commands import LockVersion
 from dwd.meta.core.shard.replication import bucket_setup
-from dwd.meta.core.shard.version_commands import LockVersion
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.version_names import parse_version
 from dwd.objects.encryption import Encryption, EncryptionMode

@@ -17,7 +17,7 @@ from dwd.base.ids import stamp_of
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import PactState
 from dwd.base.units import DAY_MS
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.shard.strong.rows import Decree, KeyVote
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import CompletedPart, ObjectHeaders

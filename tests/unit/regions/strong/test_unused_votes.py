@@ -8,8 +8,7 @@ from unittest.mock import patch
 import pytest
 
 from dwd.base.errors import NotFound, PermissionDenied
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.quota_commands import Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.regions.strong.reconciler import StrongReconciler

@@ -11,12 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from dwd.meta.core.control import commands, job_commands
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control import commands
+from dwd.meta.core.control.commands import PublishResharding, SetBucketDocument, SetQuota
 from dwd.meta.core.control.events import of_buckets, of_cluster, of_jobs, of_nodes, table
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.quota_commands import SetQuota
-from dwd.meta.core.control.resharding_commands import PublishResharding
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.tx import At, Reader
 
@@ -41,16 +39,16 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     commands.SetBucketAtRest: of_buckets.set_at_rest,
     SetBucketDocument: of_buckets.set_document,
     SetQuota: of_buckets.set_quota,
-    job_commands.LeaseJob: of_jobs.lease_job,
-    job_commands.FinishJob: of_jobs.finish_job,
-    job_commands.AskJob: of_jobs.ask_job,
+    commands.LeaseJob: of_jobs.lease_job,
+    commands.FinishJob: of_jobs.finish_job,
+    commands.AskJob: of_jobs.ask_job,
 }
 
 
 def implied_by(reader: Reader, command: commands.ClusterCommand, at: At) -> tuple[RecordEvent, ...]:
     if not table.are_kept(reader):
         return ()
-    if isinstance(command, job_commands.CreateJob):
+    if isinstance(command, commands.CreateJob):
         return tuple(of_jobs.create_job(reader, command, at.index))
     imply = _IMPLIED.get(type(command))
     try:

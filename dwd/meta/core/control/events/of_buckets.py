@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 from dwd.base import subjects
 from dwd.meta.core.control import commands, quotas
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, SetBucketDocument, SetQuota
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, SetQuota
 from dwd.meta.core.tx import Reader
 
 

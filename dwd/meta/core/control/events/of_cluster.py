@@ -10,10 +10,10 @@ from dwd.base import subjects
 from dwd.base.settings.keys import split_key
 from dwd.meta.core import absences
 from dwd.meta.core.control import commands, reshardings
+from dwd.meta.core.control.commands import PublishResharding
 from dwd.meta.core.control.events import of_absences, table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
-from dwd.meta.core.control.resharding_commands import PublishResharding
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import stored_text
 from dwd.meta.core.tx import Reader

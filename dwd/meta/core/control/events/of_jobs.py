@@ -9,9 +9,9 @@ from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP, hex_id, job_name
+from dwd.meta.core.control.commands import AskJob, CreateJob, FinishJob, LeaseJob
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
-from dwd.meta.core.control.job_commands import AskJob, CreateJob, FinishJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.tx import Reader

@@ -9,7 +9,7 @@ from dwd.base.formats.classification import ALL_BUCKETS, CLASSIFICATION, RECORDS
 from dwd.base.formats.compliance import Framework
 from dwd.base.settings.frameworks import scope_of
 from dwd.meta.core.control import commands
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.protections import regions, stored
 from dwd.meta.core.control.protections.entries import ended, united
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords

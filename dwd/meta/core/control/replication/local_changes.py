@@ -6,7 +6,7 @@ from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import RegionId
 from dwd.base.replication import SEEDED
 from dwd.meta.core.control import commands, documents
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.protections.stored import readable
 from dwd.meta.core.control.replication import accounts

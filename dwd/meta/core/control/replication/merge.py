@@ -16,10 +16,10 @@ from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import Stamp
 from dwd.base.policy import Criticality, Tier
 from dwd.meta.core.control import api_tokens, documents, quotas
+from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.keyring_version import require_present
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DISABLED, DOCUMENT, LIVE, OWNER, USER
 from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount

@@ -8,7 +8,8 @@ from typing import assert_never
 from dwd.base.crdt.merkle import DIGEST_BYTES, FANOUT, MODULUS, leaf_of
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication import entries, filters
-from dwd.meta.core.shard.replication.anti_entropy_queries import (
+from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.queries import (
     Delivery,
     Sighting,
     SightingsAnswer,
@@ -20,7 +21,6 @@ from dwd.meta.core.shard.replication.anti_entropy_queries import (
     TreeAnswer,
     TreeNode,
 )
-from dwd.meta.core.shard.replication.commands import STEP_ROWS
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader, Row

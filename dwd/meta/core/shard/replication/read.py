@@ -21,9 +21,9 @@ from dwd.meta.core.shard.replication import (
     read_key,
     schema,
 )
-from dwd.meta.core.shard.replication.anti_entropy_queries import SurveyQuery
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
 from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
+from dwd.meta.core.shard.replication.queries import SurveyQuery
 from dwd.meta.core.shard.replication.rows import (
     HERE,
     Backlog,

@@ -8,16 +8,20 @@ from typing import assert_never
 from dwd.base.strong_buckets import changing, not_offered
 from dwd.base.versions import draft_dot
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.aging_commands import ExpireVersions
-from dwd.meta.core.shard.batch_commands import DeleteVersions
-from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, ShardCommand
+from dwd.meta.core.shard.commands import (
+    DeleteObject,
+    DeleteSeen,
+    DeleteVersions,
+    ExpireVersions,
+    ShardCommand,
+    VersionCommand,
+)
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
 from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, Keep
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong import bucket_configs, commands, drafts, votes
-from dwd.meta.core.shard.version_commands import VersionCommand
 from dwd.meta.core.tx import At
 
 _Unvoted = DeleteSeen | VersionCommand | ExpireVersions | DeleteVersions | CloseConflict
