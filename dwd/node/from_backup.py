@@ -20,8 +20,8 @@ from dwd.features.backup.repository.targets.locations import of_this_host, open_
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
 from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
 from dwd.features.backup.restore.source import requested_view
-from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
 from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
+from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.keys.remote_keys import encode_remote_keys
 from dwd.objects.s3client.credentials import host_keys
 

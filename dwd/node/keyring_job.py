@@ -19,7 +19,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.features.compliance.classification.rotations import note_rotation
-from dwd.meta.core.control.key_commands import RetireKeys, RewrapBoxes, RotateKeyring
+from dwd.meta.core.control.commands import RetireKeys, RewrapBoxes, RotateKeyring
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Liveness, SealedBox, SealedRing
 from dwd.meta.core.query import Query

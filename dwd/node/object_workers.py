@@ -8,7 +8,7 @@ from functools import partial
 from dwd.blocks.healing.class_worker import ClassWorker
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.control.remote_rows import KeySource
+from dwd.meta.core.control.rows import KeySource
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys

@@ -10,7 +10,7 @@ from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_bytes
 from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.shard.replication.anti_entropy_queries import SurveyFailures
+from dwd.meta.core.shard.replication.queries import SurveyFailures
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.regions.membership.config_paxos import STEP_SECONDS
 

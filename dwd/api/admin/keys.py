@@ -13,8 +13,8 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import first_few
 from dwd.base.work import collect
 from dwd.meta import events
+from dwd.meta.core.control.commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
-from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.queries import ListBoxes, ListNamedKeys
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, Standing
 from dwd.net.keys.boxes import box_version

@@ -26,7 +26,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import hex_id, stamp_ms
 from dwd.base.units import time_left
-from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
+from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.queries import ListOperators, OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.pki.peers import Peer, parse_identity

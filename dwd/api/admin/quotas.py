@@ -8,8 +8,8 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.queries import GetBucket, GetUser
-from dwd.meta.core.control.quota_commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.rows import BucketRow, UserRow
 from dwd.meta.usage import buckets_of, by_shard, conflict_bytes_in, usage
 from dwd.net.middleware.current import changed

@@ -13,10 +13,9 @@ from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import check_unused, forget_tiers
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
-from dwd.meta.core.control.remote_commands import RemoveRemote, SetRemote
-from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
+from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint

@@ -18,8 +18,8 @@ from dwd.blocks.placement.policies import class_policy, class_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.meta.core.shard.archive_commands import GetSchemeUse
 from dwd.meta.core.shard.classes import DEPOTS_VERSION
+from dwd.meta.core.shard.commands import GetSchemeUse
 
 ON_THEIR_WAY_SECONDS = 120
 """Longer than a block takes that was begun before a class got another place."""

@@ -9,11 +9,10 @@ from dwd.api.admin.users import first_admin
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
-from dwd.meta.core.control.api_token_commands import CreateApiToken, RevokeApiToken
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
+from dwd.meta.core.control.commands import CreateApiToken, RevokeApiToken
 from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
-from dwd.meta.core.control.rows import Role, Standing
+from dwd.meta.core.control.rows import ApiTokenRow, Role, ScopeAccess, Standing, TokenRole, TokenScope
 from dwd.meta.view import ControlView
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.net.pki.peers import Peer

@@ -14,8 +14,7 @@ from dwd.api.rest.principal import Principal
 from dwd.api.s3.core.head import RequestHead
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
-from dwd.meta.core.control.rows import Standing, UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, Standing, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.http.http import Sender

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from dwd.meta.core.control.api_token_rows import TokenRole, TokenScope
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
+from dwd.meta.core.control.rows import TokenRole, TokenScope
 from dwd.net.pki.peers import Peer
 from dwd.objects.values import Caller
 

@@ -24,12 +24,10 @@ from dwd.features.backup.core.saved_control import (
     SavedRemote,
     SavedUser,
 )
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
-from dwd.meta.core.control.quota_commands import Holder
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.remote_rows import RemoteRow
-from dwd.meta.core.control.rows import BucketRow, Standing, UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing, UserRow
 from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.pki.rewrap import RECORD_PURPOSE

@@ -15,12 +15,10 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.failovers import Outcome
 from dwd.base.ids import JobId, NodeId, hex_id, job_name
 from dwd.features.backup.context import DrContext
-from dwd.meta.core.control.commands import SetNodeStanding
-from dwd.meta.core.control.job_commands import CreateJob
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.commands import CreateJob, SetNodeStanding
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
 from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
-from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.queries import GetJob, GetTopology
 from dwd.meta.core.control.rows import NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records

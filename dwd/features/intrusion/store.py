@@ -19,10 +19,9 @@ from dwd.features.intrusion.core.directory import Credential
 from dwd.features.intrusion.core.known_networks import KnownNetworks
 from dwd.features.intrusion.core.lockouts import GUESSERS_MAX, MISUSERS_MAX, Allowance, Lockout
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, TokenRole
 from dwd.meta.core.control.queries import AccessKeyAnswer
 from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRecords
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import CALL_SECONDS, Records
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX

@@ -31,8 +31,8 @@ from dwd.features.runbooks.core.replies import settled
 from dwd.features.runbooks.fencing import FENCE_SECONDS, is_fenced
 from dwd.features.runbooks.journal import Journal, key_of, packed
 from dwd.features.runbooks.thread_pool import in_pool
-from dwd.meta.core.control.job_queries import NEWEST
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
+from dwd.meta.core.control.queries import NEWEST
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import RunningJob

@@ -11,8 +11,7 @@ from dwd.features.sql.core.answers import Part
 from dwd.features.sql.core.catalogue import Catalogue, File
 from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.statements import Limits, Statement
-from dwd.meta.core.control.api_token_rows import TokenRole, TokenScope
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, TokenRole, TokenScope
 from dwd.net.middleware.request import Request
 from dwd.objects.access.token_scopes import Need, require
 from dwd.objects.values import Caller

@@ -13,8 +13,8 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.core.values import Method
 from dwd.features.upgrade.ports import Cluster, Switcher
 from dwd.features.upgrade.store import UpgradeStore
-from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.ports import JobMeta
 from dwd.meta.records import CALL_SECONDS
 

@@ -25,7 +25,7 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, 
 from dwd.features.upgrade.ports import Downgrader
 from dwd.features.upgrade.preflight import inspect_nodes
 from dwd.features.upgrade.rollout import FIRST_RUNNER
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob
 from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob

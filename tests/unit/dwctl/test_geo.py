@@ -19,7 +19,7 @@ from dwd.api.admin.rpc.geo import GeoServicer
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.units import DAY_MS
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.shard.replication import anti_entropy as survey
 from dwd.net.rpc.guard import calling
 from dwd.regions.failover.core import transitions

@@ -13,8 +13,13 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Safety
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.cluster.decommission.rpc.certificates import Held
 from dwd.meta.core.control import read
-from dwd.meta.core.control.authority_commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
-from dwd.meta.core.control.commands import InitialiseCluster
+from dwd.meta.core.control.commands import (
+    AUTHORITIES_VERSION,
+    DropAuthority,
+    InitialiseCluster,
+    StageAuthority,
+    SwitchAuthority,
+)
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import Topology

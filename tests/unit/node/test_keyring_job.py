@@ -11,16 +11,21 @@ import pytest
 from dwd.base.errors import Busy, Conflict, Corrupt, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.meta.core.control import keyring_version, keys, read
-from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, CreateUser, InitialiseCluster
+from dwd.meta.core.control.commands import (
+    CreateAccessKey,
+    CreateBucket,
+    CreateNamedKey,
+    CreateUser,
+    InitialiseCluster,
+    RetireKeys,
+    SetRemote,
+)
 from dwd.meta.core.control.job_rows import JobRow
-from dwd.meta.core.control.key_commands import CreateNamedKey, RetireKeys
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.queries import ListBoxes
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord
-from dwd.meta.core.control.remote_commands import SetRemote
-from dwd.meta.core.control.remote_rows import KeySource
-from dwd.meta.core.control.rows import BoxKind
+from dwd.meta.core.control.rows import BoxKind, KeySource
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.jobs.kinds import JobKind
@@ -161,7 +166,7 @@ def test_keys_are_rotated_once_when_the_runner_dies_or_sleeps_at_any_moment() ->
 
 def rotated(cluster: JobCluster) -> Keyring:
     ring = Keyring(FIRST, active=1).rotated()
-    from dwd.meta.core.control.key_commands import RotateKeyring  # noqa: PLC0415
+    from dwd.meta.core.control.commands import RotateKeyring  # noqa: PLC0415
     from dwd.meta.core.control.rows import SealedRing  # noqa: PLC0415
 
     rings = tuple(SealedRing(node=node, box=encrypt_keyring(ring, pair(node).public)) for node in cluster.nodes)

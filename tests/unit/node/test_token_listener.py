@@ -13,8 +13,7 @@ from dwctl.client import channel_options, translate
 from dwd.api.plugins.access import PREFIX
 from dwd.base.errors import Unavailable
 from dwd.base.validation.rates import Rate
-from dwd.meta.core.control.api_token_rows import ApiTokenRow, TokenRole
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
 from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
 from dwd.node.token_listener import TokenAdmission

@@ -14,7 +14,7 @@ from dwd.base import wire
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX
-from dwd.meta.core.shard.upload_queries import ListUploads
+from dwd.meta.core.shard.queries import ListUploads
 from dwd.net.middleware import current
 from dwd.net.middleware.request import Effect
 from dwd.objects.bodies import GivenBody

@@ -19,7 +19,7 @@ from dwd.base.settings.declaration import Stored
 from dwd.base.settings.keys import Scope
 from dwd.base.versions import is_displaced
 from dwd.meta.core.control.queries import GetTopology
-from dwd.meta.core.shard.replication.anti_entropy_queries import Delivery, Sighting, SurveyKey
+from dwd.meta.core.shard.replication.queries import Delivery, Sighting, SurveyKey
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.version_names import version_name

@@ -19,8 +19,8 @@ from dwd.api.admin.why.find import explain
 from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import JobId, NodeId, hex_id, job_name, parse_job_name, stamp_ms
-from dwd.meta.core.control.job_queries import NEWEST
 from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.meta.core.control.queries import NEWEST
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2 as pb

@@ -11,7 +11,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.storage_classes import ClassView, set_remote_tier, set_storage_class, storage_classes
 from dwd.base.errors import InvalidArgument
-from dwd.meta.core.control.quota_commands import Holder, Quota
+from dwd.meta.core.control.commands import Holder, Quota
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.lifecycle.core.days import DAY
 from dwd.objects.lifecycle.core.rule_text import describe_rule

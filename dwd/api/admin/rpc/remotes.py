@@ -9,7 +9,7 @@ import grpc
 from dwd.api.admin import remotes
 from dwd.api.admin.context import AdminContext
 from dwd.base.ids import job_name, stamp_ms
-from dwd.meta.core.control.remote_rows import RemoteRow
+from dwd.meta.core.control.rows import RemoteRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.s3client.core.features import Features
 from dwd.objects.transfer.mirrors import Mirror, mirrors

@@ -9,7 +9,7 @@ import grpc
 from dwd.api.admin import tokens
 from dwd.api.admin.context import AdminContext
 from dwd.base.ids import stamp_ms
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
+from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import tokens_pb2 as pb
 from dwd.pb.admin.v1 import tokens_pb2_grpc

@@ -17,7 +17,7 @@ from dwd.features.backup.capture.policy_cursors import (
 )
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.shard.changelog.commands import GetHolds, HoldRow, ReleaseHold, SetHold
 from dwd.runtime.worker import Progress
 

@@ -23,8 +23,8 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends
 from dwd.features.backup.repository.core.segments import hold_folder
 from dwd.features.backup.repository.core.values import ArchiveEnd
-from dwd.meta.core.control.job_queries import GetJob
 from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records

@@ -14,10 +14,8 @@ from dataclasses import dataclass, field
 
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Quota
-from dwd.meta.core.control.remote_rows import RemoteRow
-from dwd.meta.core.control.rows import PLAIN, AtRest, Standing
+from dwd.meta.core.control.commands import NO_QUOTA, Quota
+from dwd.meta.core.control.rows import PLAIN, ApiTokenRow, AtRest, RemoteRow, Standing
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

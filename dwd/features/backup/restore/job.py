@@ -36,8 +36,7 @@ from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
-from dwd.meta.core.control.commands import ControlCommand
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState, Standing

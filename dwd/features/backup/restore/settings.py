@@ -24,20 +24,23 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import FRAMEWORKS
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.features.backup.restore.source import Source
-from dwd.meta.core.control.api_token_commands import CreateApiToken
 from dwd.meta.core.control.commands import (
+    NO_QUOTA,
     ControlCommand,
     CreateAccessKey,
+    CreateApiToken,
     CreateBucket,
+    CreateNamedKey,
     CreateUser,
+    Holder,
     SetAccessKeyState,
+    SetBucketDocument,
+    SetNamedKeyState,
+    SetQuota,
+    SetRemote,
     SetUserState,
 )
-from dwd.meta.core.control.document_commands import SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder, SetQuota
-from dwd.meta.core.control.remote_commands import SetRemote
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for

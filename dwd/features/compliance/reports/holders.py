@@ -14,12 +14,9 @@ from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.api_token_commands import RevokeApiToken
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
-from dwd.meta.core.control.commands import ControlCommand, SetUserState
-from dwd.meta.core.control.operator_commands import RevokeOperator
+from dwd.meta.core.control.commands import ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
-from dwd.meta.core.control.rows import OperatorRow, Role, Standing, UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
 from dwd.meta.records import CALL_SECONDS
 from dwd.objects.access.acl import PUBLIC, Group
 from dwd.objects.access.decide import BucketRules

@@ -20,7 +20,7 @@ from dwd.base.upload_ids import other_home
 from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
 from dwd.features.backup.restore.core.spec import KIND as RESTORE
-from dwd.meta.core.control.quota_commands import NO_QUOTA, Holder
+from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.view import ControlView

@@ -14,7 +14,7 @@ from dwd.api.admin import operators, scopes
 from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, Stamp, stamp_of
 from dwd.meta.core.command_versions import require_version
-from dwd.meta.core.control.operator_commands import AddOperator, RenewOperator, RevokeOperator
+from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.operators import VERSION
 from dwd.meta.core.control.queries import OperatorsAnswer
 from dwd.meta.core.control.records.commands import SetRecord

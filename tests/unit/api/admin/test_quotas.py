@@ -10,8 +10,7 @@ from typing import Any
 from dwd.api.admin.quotas import set_quota
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.core.control import quotas
-from dwd.meta.core.control.commands import UpdateNode
-from dwd.meta.core.control.quota_commands import Holder, Quota
+from dwd.meta.core.control.commands import Holder, Quota, UpdateNode
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import OLDEST
 from tests.fakes.meta_nodes import CLOCK, running, soon

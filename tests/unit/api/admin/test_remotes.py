@@ -12,10 +12,10 @@ from dwd.api.admin import remotes
 from dwd.api.admin.remotes import RemoteSpec
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import Stamp
+from dwd.meta.core.control.commands import SetRemote
 from dwd.meta.core.control.queries import RemotesAnswer
-from dwd.meta.core.control.remote_commands import SetRemote
-from dwd.meta.core.control.remote_rows import KeySource, RemoteRow
 from dwd.meta.core.control.remotes import VERSION
+from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.keys.keyring import Keyring, new_keyring
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
 from tests.unit.api.admin.conftest import CLOCK

@@ -15,11 +15,10 @@ from dwd.api.admin import tokens, users
 from dwd.api.admin.rpc.jobs import JobsServicer
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId, job_name
-from dwd.meta.core.control.api_token_rows import ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.control.api_tokens import VERSION
-from dwd.meta.core.control.job_commands import CreateJob
+from dwd.meta.core.control.commands import CreateJob
 from dwd.meta.core.control.job_rows import JobPlan, JobWish, plan_hash
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.jobs.store import JobStore
 from dwd.net.keys.api_tokens import id_of, is_word_of

@@ -13,8 +13,7 @@ from dwd.api.console.sign_in import ATTEMPTS
 from dwd.api.rest import server
 from dwd.api.rest.options import RestOptions
 from dwd.api.s3.exchange import Reply
-from dwd.meta.core.control.api_token_rows import TokenRole
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import Standing, TokenRole
 from tests.unit.api.console.rig import IDLE_SECONDS, Browser, Rig, console, event
 
 MARKUP = '"><img src=x onerror=alert(1)> `<script>`'

@@ -21,7 +21,7 @@ from dwd.api.rest.rpc.examples import EXAMPLES
 from dwd.api.rest.rpc.requests import BODY_BYTES_MAX
 from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.base.errors import Conflict, NotFound, OutcomeUnknown, Unavailable
-from dwd.meta.core.control.api_token_rows import TokenRole
+from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import changed
 from dwd.net.middleware.request import Request

@@ -21,8 +21,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.rest import pages, streams
 from dwd.features.sql.rest.endpoints import ARROW, NDJSON, sql_endpoints
 from dwd.features.sql.service import queries, unsent
-from dwd.meta.core.control.api_token_rows import TokenRole
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.rows import Standing, TokenRole
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.token_scopes import Need
 from tests.fakes.rest import CLOCK, Answer, MemoryTokens, Rest, rest

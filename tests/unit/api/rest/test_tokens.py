@@ -14,9 +14,8 @@ from dwd.api.s3.core.head import parse_head
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.validation.rates import CALLERS_MAX, Rate, Rates
-from dwd.meta.core.control.api_token_commands import CreateApiToken
-from dwd.meta.core.control.api_token_rows import TokenRole
-from dwd.meta.core.control.rows import Standing, UserRow
+from dwd.meta.core.control.commands import CreateApiToken
+from dwd.meta.core.control.rows import Standing, TokenRole, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.net.http.http import Sender
 from dwd.raft.status import GroupStatus

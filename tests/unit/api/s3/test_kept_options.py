@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from dwd.api.s3.options import GatewayOptions
-from dwd.meta.core.control.key_commands import CreateNamedKey
+from dwd.meta.core.control.commands import CreateNamedKey
 from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.encryption import KmsOptions

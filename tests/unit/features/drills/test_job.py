@@ -26,8 +26,7 @@ from dwd.features.drills.injections import Injection, injections
 from dwd.features.drills.scratch import directory
 from dwd.features.slo.drills import LatencyCheck
 from dwd.features.slo.reader import SloReader
-from dwd.meta.core.control.commands import SetNodeStanding
-from dwd.meta.core.control.job_commands import CreateJob
+from dwd.meta.core.control.commands import CreateJob, SetNodeStanding
 from dwd.meta.core.control.job_rows import JobState, JobWish, arguments_of, plan_hash
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import NodeStanding

@@ -19,8 +19,8 @@ from dwd.api.plugins.registry import require_method
 from dwd.base.ids import parse_job_name
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.run_job import RunbookKind
+from dwd.meta.core.control.commands import AddOperator
 from dwd.meta.core.control.job_rows import JobWish
-from dwd.meta.core.control.operator_commands import AddOperator
 from dwd.meta.core.control.rows import Role
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.leased import JobOptions

@@ -22,9 +22,8 @@ from dwd.base.ids import parse_job_name
 from dwd.features.runbooks import executor as performer
 from dwd.features.runbooks import journal
 from dwd.features.runbooks.api.local_admin import LocalAdmin
-from dwd.meta.core.control.api_token_commands import CreateApiToken
+from dwd.meta.core.control.commands import CreateApiToken, RevokeOperator
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.operator_commands import RevokeOperator
 from dwd.meta.core.control.records.commands import ListRecords
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.fencing import FENCED

@@ -14,7 +14,7 @@ import pytest
 from dwd.base.ids import JobId
 from dwd.features.upgrade.core.values import ROLLBACK, Phase
 from dwd.meta.core.apply import Command
-from dwd.meta.core.control.job_commands import CreateJob, LeaseJob
+from dwd.meta.core.control.commands import CreateJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobState
 from tests.fakes.job_cluster import JobNode
 from tests.fakes.upgrade_site import FIRST, OLD, Flaws, Site

@@ -31,9 +31,9 @@ from dwd.features.compliance.classification.disposal.certificates import Certifi
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
 from dwd.features.compliance.classification.disposal.restores import restores_meanwhile
 from dwd.meta.core.control.events.commands import RecordEvent
-from dwd.meta.core.control.job_queries import GetJob
+from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.batch_commands import DeleteVersions, NamedVersion
+from dwd.meta.core.shard.commands import DeleteVersions, NamedVersion
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.job import require_possible

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.restore.core.spec import KIND, parse_spec
-from dwd.meta.core.control.job_queries import NEWEST, ListJobs
+from dwd.meta.core.control.queries import NEWEST, ListJobs
 from dwd.objects.bulk_delete.listing import Listing
 
 

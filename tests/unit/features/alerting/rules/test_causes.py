@@ -42,8 +42,7 @@ from dwd.features.upgrade.core.values import Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.progress import upgrade_progress
 from dwd.features.upgrade.store import UPGRADES
 from dwd.features.vulnerabilities.local_scan import LocalScan
-from dwd.meta.core.control.commands import UpdateNode
-from dwd.meta.core.control.operator_commands import AddOperator, RevokeOperator
+from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNode
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.records import Records, numbered

@@ -30,8 +30,8 @@ from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import create_repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.meta.core.control.commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.job_rows import JobState
-from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.changelog.commands import GetHolds
 from dwd.meta.jobs.leased import LeasedJob

@@ -26,7 +26,7 @@ from dwd.features.backup.restore import attempts
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
 from dwd.features.upgrade.rollback_guard import RollbackGuard
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.shard.restore.commands import InspectVersions
 from dwd.meta.core.shard.restore.trackers import DELETIONS_ONLY
 from dwd.meta.jobs.runner import JobRunner

@@ -17,7 +17,7 @@ from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.resharding_commands import BeginResharding
+from dwd.meta.core.control.commands import BeginResharding
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore

@@ -47,10 +47,14 @@ from dwd.features.backup.restore.history import record_of
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
-from dwd.meta.core.control.commands import CreateAccessKey, CreateUser
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import (
+    CreateAccessKey,
+    CreateNamedKey,
+    CreateUser,
+    SetBucketDocument,
+    SetNamedKeyState,
+)
 from dwd.meta.core.control.job_rows import JobState
-from dwd.meta.core.control.key_commands import CreateNamedKey, SetNamedKeyState
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit

@@ -23,8 +23,7 @@ from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import record_of
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.sources import Sources
-from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetBucketPolicy
-from dwd.meta.core.control.key_commands import CreateNamedKey
+from dwd.meta.core.control.commands import CreateAccessKey, CreateNamedKey, CreateUser, SetBucketPolicy
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key

@@ -31,8 +31,7 @@ from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.progress import Pending, pendings, status_lines
 from dwd.features.backup.restore.sources import Sources
-from dwd.meta.core.control.commands import BeginDeleteBucket, FinishDeleteBucket
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import BeginDeleteBucket, FinishDeleteBucket, SetBucketDocument
 from dwd.meta.core.shard.restore.commands import PlaceVersions
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.meta.jobs.runner import JobRunner

@@ -12,8 +12,7 @@ from dwd.base.formats.classification import DataClass, Hold, Retention
 from dwd.base.ids import GroupId, JobId
 from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
-from dwd.meta.core.control.commands import ControlCommand, SetSetting
-from dwd.meta.core.control.job_commands import CreateJob
+from dwd.meta.core.control.commands import ControlCommand, CreateJob, SetSetting
 from dwd.meta.core.control.job_rows import arguments_of, plan_hash
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand

@@ -19,7 +19,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.features.compliance.enforcement.ended_protections import ACTION, EndedProtections
-from dwd.meta.core.control.document_commands import SetBucketDocument
+from dwd.meta.core.control.commands import SetBucketDocument
 from tests.fakes.memory_audit_log import MemoryAuditLog
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.object_node import ObjectNode, object_node

@@ -22,12 +22,16 @@ from dwd.features.compliance.reports.holders import Holders
 from dwd.features.compliance.reports.review_watch import ReviewWatch
 from dwd.features.compliance.reports.reviews import Reviews
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.api_token_commands import CreateApiToken
-from dwd.meta.core.control.api_token_rows import TokenRole
-from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, CreateUser, DeleteUser
-from dwd.meta.core.control.operator_commands import AddOperator
+from dwd.meta.core.control.commands import (
+    AddOperator,
+    CreateAccessKey,
+    CreateApiToken,
+    CreateBucket,
+    CreateUser,
+    DeleteUser,
+)
 from dwd.meta.core.control.queries import ListUsers
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.keyring import new_keyring
 from dwd.objects.access.stored_format import BLOCK, OWNERSHIP, POLICY, REMOVED

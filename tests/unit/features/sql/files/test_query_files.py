@@ -12,8 +12,7 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.features.sql.files import query_files, range_cache, throttle
 from dwd.features.sql.files.query_files import JUDGED_SECONDS
 from dwd.features.sql.files.throttle import SMALL_PIECE_BYTES
-from dwd.meta.core.control.api_token_rows import ScopeAccess, TokenScope
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, ScopeAccess, TokenScope
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.objects import read
 from dwd.objects.access.facts import RequestFacts

@@ -24,8 +24,7 @@ from dwd.features.sql.postgres.ports import PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import RUNS_MAX, SessionContext
 from dwd.features.sql.postgres.wiring import KeysAndTokens
-from dwd.meta.core.control.api_token_rows import ApiTokenRow
-from dwd.meta.core.control.rows import UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, UserRow
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request

@@ -21,9 +21,8 @@ from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.ports import Requester
 from dwd.features.sql.tables.rights import OF_TABLES
 from dwd.features.sql.tables.system_tables import SystemTables
-from dwd.meta.core.control.api_token_rows import TokenScope
 from dwd.meta.core.control.commands import CreateUser
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.rows import Role, TokenScope
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.objects.access.facts import RequestFacts

@@ -16,10 +16,8 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.features.upgrade.migrations.status import State
 from dwd.features.upgrade.migrations.walker import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.job_commands import AskJob
+from dwd.meta.core.control.commands import AskJob, BeginResharding, EndResharding, SetSetting
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
-from dwd.meta.core.control.resharding_commands import BeginResharding, EndResharding
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.versions import AUTOMATIC, NEWEST
