@@ -16,7 +16,6 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex,
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
-from dwd.meta.core import shard
 from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
@@ -26,7 +25,7 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations.commands import MigrationCommand, SetVersion
 from dwd.meta.core.outcome import Outcome
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import Query, ShardQuery
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
 from dwd.meta.core.shard.outbox.commands import SetSubscription
@@ -175,7 +174,7 @@ class MetaClient:
         """Linearizable answer: a keyed query from the owner of its (bucket, key), a control query from control."""
         if isinstance(query, _KEYED_QUERIES):
             return await self.read_key(query.bucket, query.key, query, deadline=deadline)
-        if type(query).__module__.startswith(f"{shard.__name__}."):
+        if isinstance(query, ShardQuery):
             raise InvariantViolation(f"{type(query).__name__} has no key: ask a group")
         return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)
 

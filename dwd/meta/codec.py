@@ -31,7 +31,7 @@ from dwd.meta.core.control.slo_counters import commands as tally_commands
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.migrations import commands as migration_commands
-from dwd.meta.core.query import Query, StaleQuery
+from dwd.meta.core.query import Query, ShardQuery, StaleQuery
 from dwd.meta.core.shard import commands as shard_commands
 from dwd.meta.core.shard import queries as shard_queries
 from dwd.meta.core.shard.bundles import commands as bundle_commands
@@ -258,7 +258,7 @@ def _query_kinds(*modules: types.ModuleType) -> tuple[type[Any], ...]:
         value
         for module in modules
         for value in vars(module).values()
-        if isinstance(value, type) and issubclass(value, Query) and value not in {Query, StaleQuery}
+        if isinstance(value, type) and issubclass(value, Query) and value not in {Query, ShardQuery, StaleQuery}
     )
 
 

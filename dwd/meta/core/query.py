@@ -16,6 +16,11 @@ class Query(Generic[AnswerT_co]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ShardQuery(Query[AnswerT_co]):
+    """A query that only a shard answers."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StaleQuery(Query[AnswerT_co]):
     """A replica that has applied `index_min` answers this at once, and wakes nobody. None asks for the newest state."""
 

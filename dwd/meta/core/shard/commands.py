@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.bundles.commands import MoveMembers
 from dwd.meta.core.shard.changelog.commands import HistoryCommand
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
@@ -553,7 +553,7 @@ class AgedAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class AgedVersions(Query[AgedAnswer]):
+class AgedVersions(ShardQuery[AgedAnswer]):
     """Versions that are what they are since before `before`: the latest since they were written, others since another
     one took their place. `kept` False: objects that have no other versions; True: the others, and delete markers. An
     answer comes after so many rows were looked at, whether or not there was any such version among them.
@@ -579,7 +579,7 @@ class CursorAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetCursor(Query[CursorAnswer]):
+class GetCursor(ShardQuery[CursorAnswer]):
     bucket: str
     name: str
 
@@ -638,7 +638,7 @@ class DueBlocksAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DueBlocks(Query[DueBlocksAnswer]):
+class DueBlocks(ShardQuery[DueBlocksAnswer]):
     """Blocks whose objects changed their class since they were stored."""
 
     after: BlockId = FROM_THE_START
@@ -683,7 +683,7 @@ class RestoresAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DueRestores(Query[RestoresAnswer]):
+class DueRestores(ShardQuery[RestoresAnswer]):
     """Asks for the versions whose temporary copies have expired."""
 
     before_unix_ms: int
@@ -699,7 +699,7 @@ class SchemeUse:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetSchemeUse(Query[SchemeUse]):
+class GetSchemeUse(ShardQuery[SchemeUse]):
     """How many blocks are stored under the scheme."""
 
     scheme: str

@@ -8,7 +8,7 @@ from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.units import MIB
 from dwd.base.versions import CURRENT
 from dwd.meta.core.fencing import Fence
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import (
     Change,
     CompletedRow,
@@ -42,7 +42,7 @@ class ObjectAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HeadObject(Query[ObjectAnswer]):
+class HeadObject(ShardQuery[ObjectAnswer]):
     """The row alone."""
 
     bucket: str
@@ -52,7 +52,7 @@ class HeadObject(Query[ObjectAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetObject(Query[ObjectAnswer]):
+class GetObject(ShardQuery[ObjectAnswer]):
     """The row with inline bytes or up to `limit` blocks that cover the bytes from `offset` to `offset + length`
 
     (`length` -1: to the end; `suffix` >= 0: the last so many bytes instead).
@@ -77,7 +77,7 @@ class BlocksAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetBlocks(Query[BlocksAnswer]):
+class GetBlocks(ShardQuery[BlocksAnswer]):
     """More blocks of a manifest that an ObjectAnswer named. Raises NotFound meta.no_such_manifest: the object was
     replaced and its blocks are going.
     """
@@ -107,7 +107,7 @@ class PartBoundsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetPartBounds(Query[PartBoundsAnswer]):
+class GetPartBounds(ShardQuery[PartBoundsAnswer]):
     """Where part `number` (from 1, in order of the parts) of a multipart object lies. None: no such part."""
 
     bucket: str
@@ -133,7 +133,7 @@ class ObjectPartsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetObjectParts(Query[ObjectPartsAnswer]):
+class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
     """An object, and its parts behind the first `after` ones."""
 
     bucket: str
@@ -144,7 +144,7 @@ class GetObjectParts(Query[ObjectPartsAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetPart(Query[ObjectAnswer]):
+class GetPart(ShardQuery[ObjectAnswer]):
     """A part as if it were an object, with the blocks of `length` bytes from `offset` on."""
 
     bucket: str
@@ -166,7 +166,7 @@ class ListAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListObjects(Query[ListAnswer]):
+class ListObjects(ShardQuery[ListAnswer]):
     """Objects and common prefixes greater than `after`, together at most `limit`."""
 
     bucket: str
@@ -188,7 +188,7 @@ class VersionsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListVersions(Query[VersionsAnswer]):
+class ListVersions(ShardQuery[VersionsAnswer]):
     """Versions, delete markers and common prefixes after (after_key, after_version), together at most `limit`. An
     `after_version` of 0 skips all of `after_key`.
     """
@@ -208,7 +208,7 @@ class UsageAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetUsage(Query[UsageAnswer]):
+class GetUsage(ShardQuery[UsageAnswer]):
     """Of one bucket, or a page of all after `after` when `bucket` is empty."""
 
     bucket: str = ""
@@ -237,14 +237,14 @@ class HoldingsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetHoldings(Query[HoldingsAnswer]):
+class GetHoldings(ShardQuery[HoldingsAnswer]):
     """How the blocks of a bucket are stored; O(schemes in use). For EVERY_BUCKET it is the sum, in O(buckets)."""
 
     bucket: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetCounts(Query[ShardCounts]):
+class GetCounts(ShardQuery[ShardCounts]):
     """For the status; O(buckets)."""
 
 
@@ -255,7 +255,7 @@ class GcAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GcPage(Query[GcAnswer]):
+class GcPage(ShardQuery[GcAnswer]):
     """Blocks to collect that were given up before `before`, by block id after `after`."""
 
     before: Stamp
@@ -272,7 +272,7 @@ class BlockPageAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RepairPage(Query[BlockPageAnswer]):
+class RepairPage(ShardQuery[BlockPageAnswer]):
     """Blocks with hand-offs or missing fragments, or in another profile than wanted, after `after`."""
 
     after: BlockId = FROM_THE_START
@@ -280,7 +280,7 @@ class RepairPage(Query[BlockPageAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BlockPage(Query[BlockPageAnswer]):
+class BlockPage(ShardQuery[BlockPageAnswer]):
     """Blocks whose 16 placement bits are in [first, last], after `after`."""
 
     first: int
@@ -300,7 +300,7 @@ class BucketBlocksAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class BucketBlocks(Query[BucketBlocksAnswer]):
+class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
     """Blocks of one bucket among the next `scan` rows after `after`: no index serves this, a walk over all does."""
 
     bucket: str
@@ -309,7 +309,7 @@ class BucketBlocks(Query[BucketBlocksAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindBlocks(Query[BlockPageAnswer]):
+class FindBlocks(ShardQuery[BlockPageAnswer]):
     """Those of `blocks` that exist here, in the order asked. What is not answered is no block of this shard.
     Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX.
     """
@@ -336,7 +336,7 @@ class PlacedCounts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CountPlaced(Query[PlacedCounts]):
+class CountPlaced(ShardQuery[PlacedCounts]):
     """How many blocks of a layout have fragments on certain devices, counted where the rows are. `slots[r]` has a byte
     for each partition: the place in its list of the (r + 1)th of these devices, 255 when there are no more. Blocks
     that await repair are not counted: RepairPage shows them.
@@ -359,7 +359,7 @@ class ChangesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ChangesPage(Query[ChangesAnswer]):
+class ChangesPage(ShardQuery[ChangesAnswer]):
     """The change feed after log index `after`: the latest state of every key changed since. Raises Conflict
     meta.feed_truncated when deletions after `after` were forgotten: start over with a full listing, or go on with
     `gaps`, which leaves those out.
@@ -379,7 +379,7 @@ class FencesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetFences(Query[FencesAnswer]):
+class GetFences(ShardQuery[FencesAnswer]):
     """The jobs that this shard remembers, but for those it knows to be over."""
 
 
@@ -392,7 +392,7 @@ class CompletedAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindCompleted(Query[CompletedAnswer]):
+class FindCompleted(ShardQuery[CompletedAnswer]):
     """What an upload became that was completed not long ago."""
 
     bucket: str
@@ -406,7 +406,7 @@ class UploadAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetUpload(Query[UploadAnswer]):
+class GetUpload(ShardQuery[UploadAnswer]):
     bucket: str
     key: str
     upload: str
@@ -422,7 +422,7 @@ class UploadsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListUploads(Query[UploadsAnswer]):
+class ListUploads(ShardQuery[UploadsAnswer]):
     """Those after (after_key, after_upload); an empty `after_upload` skips all of `after_key`."""
 
     bucket: str
@@ -443,7 +443,7 @@ class PartsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListParts(Query[PartsAnswer]):
+class ListParts(ShardQuery[PartsAnswer]):
     """Parts with a number greater than `after`."""
 
     bucket: str

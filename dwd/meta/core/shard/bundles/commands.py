@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.ids import BlockId
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
@@ -61,14 +61,14 @@ class BundleAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindBundle(Query[BundleAnswer]):
+class FindBundle(ShardQuery[BundleAnswer]):
     """Asks for the bundle that this block is."""
 
     block: BlockId
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class NextDueBundle(Query[BundleAnswer]):
+class NextDueBundle(ShardQuery[BundleAnswer]):
     """Asks for the oldest bundle behind `after` that is less than half alive, or that a member is to leave."""
 
     after: BlockId
@@ -82,7 +82,7 @@ class NamesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindNames(Query[NamesAnswer]):
+class FindNames(ShardQuery[NamesAnswer]):
     """Asks for the names of those of these blocks and members that exist here. Each is given by its id or its name.
 
     A name stays when the bytes move to another block. Raises Busy while a split is being trimmed, and InvalidArgument

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from dwd.base.ids import Stamp
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import PlacedBlock
 
@@ -75,7 +75,7 @@ class ImagesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ScanVersions(Query[ImagesAnswer]):
+class ScanVersions(ShardQuery[ImagesAnswer]):
     """Asks for a page of a bucket's versions, markers and conflict records, ascending by key and then by name."""
 
     bucket: str
@@ -86,7 +86,7 @@ class ScanVersions(Query[ImagesAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HistoryPage(Query[ImagesAnswer]):
+class HistoryPage(ShardQuery[ImagesAnswer]):
     """Asks for a page of the changes with stamps in (after, through], oldest first. With `after_number` it begins
     among the changes of the stamp `after`. Raises Conflict HISTORY_LOST.
     """
@@ -122,7 +122,7 @@ class HoldsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetHolds(Query[HoldsAnswer]):
+class GetHolds(ShardQuery[HoldsAnswer]):
     """Asks for all holds."""
 
 

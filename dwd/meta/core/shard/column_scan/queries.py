@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import IntEnum
 
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 
 ROWS_MAX = 16_384
 """Bounds the read transaction of a page."""
@@ -46,7 +46,7 @@ class ObjectColumns:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ScanObjects(Query[ObjectColumns]):
+class ScanObjects(ShardQuery[ObjectColumns]):
     """Asks for the objects of a bucket whose keys lie from `first` up to, but without, `end`."""
 
     bucket: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.ids import LogIndex, Stamp
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 
 PAGE_MAX = 1_000
 """No command removes more events, and no answer has more rows."""
@@ -51,7 +51,7 @@ class SubscriptionsPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListSubscriptions(Query[SubscriptionsPage]):
+class ListSubscriptions(ShardQuery[SubscriptionsPage]):
     """Asks for the buckets whose events the shard records."""
 
     after: str = ""
@@ -75,7 +75,7 @@ class QueuesPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListQueues(Query[QueuesPage]):
+class ListQueues(ShardQuery[QueuesPage]):
     """Asks for the queues that have events."""
 
     after_bucket: str = ""
@@ -101,7 +101,7 @@ class QueueHead:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PeekQueue(Query[QueueHead]):
+class PeekQueue(ShardQuery[QueueHead]):
     """Asks for the oldest events of a queue."""
 
     bucket: str

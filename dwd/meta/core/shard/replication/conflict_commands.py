@@ -9,7 +9,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import ObjectRow, Room
 
 RECORDS_PAGE_MAX = 100
@@ -132,7 +132,7 @@ class ConflictsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ConflictsPage(Query[ConflictsAnswer]):
+class ConflictsPage(ShardQuery[ConflictsAnswer]):
     """Asks for records by key, the latest write of each key first, behind that of `after_key` and `after_dot`."""
 
     bucket: str
@@ -155,7 +155,7 @@ class ConflictCountsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CountConflicts(Query[ConflictCountsAnswer]):
+class CountConflicts(ShardQuery[ConflictCountsAnswer]):
     """Asks which buckets have open records, and how many."""
 
 
@@ -165,7 +165,7 @@ class DecisionsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetDecisions(Query[DecisionsAnswer]):
+class GetDecisions(ShardQuery[DecisionsAnswer]):
     """Asks for the decisions that the shard remembers of a bucket."""
 
     bucket: str

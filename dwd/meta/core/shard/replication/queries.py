@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from dwd.base.ids import RegionId, Stamp
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
 from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, SharedEntry, Slot
 
@@ -21,7 +21,7 @@ class SharesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListShares(Query[SharesAnswer]):
+class ListShares(ShardQuery[SharesAnswer]):
     """Asks for a page of shared buckets by name, or for `bucket` alone."""
 
     after: str = ""
@@ -38,7 +38,7 @@ class FeedAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FeedPage(Query[FeedAnswer]):
+class FeedPage(ShardQuery[FeedAnswer]):
     """Asks for entries that changed after a position, but for those that `region` sent. What was made here and has no
     blocks comes with its content.
     """
@@ -57,7 +57,7 @@ class DebtsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DueDebts(Query[DebtsAnswer]):
+class DueDebts(ShardQuery[DebtsAnswer]):
     """Asks for the items of a region's retry queue that have been due longest."""
 
     bucket: str
@@ -75,7 +75,7 @@ class EntriesAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindEntries(Query[EntriesAnswer]):
+class FindEntries(ShardQuery[EntriesAnswer]):
     """Asks for the entries of those slots that have one."""
 
     bucket: str
@@ -83,7 +83,7 @@ class FindEntries(Query[EntriesAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindRelatives(Query[EntriesAnswer]):
+class FindRelatives(ShardQuery[EntriesAnswer]):
     """Asks for living versions of a key: the null version, the oldest, two from `rank` on, and the newest."""
 
     bucket: str
@@ -104,7 +104,7 @@ class KeyStateAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetKeyState(Query[KeyStateAnswer]):
+class GetKeyState(ShardQuery[KeyStateAnswer]):
     """Asks for entries of a key: the null version, `version`, and a page of those named `floor` or higher. A floor of 0
     stands for the newest version that is not deleted. Conflict records are left out.
     """
@@ -129,7 +129,7 @@ class DeliveryAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetDelivery(Query[DeliveryAnswer]):
+class GetDelivery(ShardQuery[DeliveryAnswer]):
     """Asks which regions have acknowledged what a slot holds, and which have refused it."""
 
     bucket: str
@@ -142,7 +142,7 @@ class ParcelAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetParcel(Query[ParcelAnswer]):
+class GetParcel(ShardQuery[ParcelAnswer]):
     """Asks for an entry with its content, and up to PARCEL_BLOCKS_MAX blocks from byte `offset` on."""
 
     bucket: str
@@ -156,7 +156,7 @@ class ArrivedAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetArrived(Query[ArrivedAnswer]):
+class GetArrived(ShardQuery[ArrivedAnswer]):
     """Asks up to which byte a version from another region is staged without a gap."""
 
     bucket: str
@@ -171,7 +171,7 @@ class BacklogsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetBacklogs(Query[BacklogsAnswer]):
+class GetBacklogs(ShardQuery[BacklogsAnswer]):
     """Asks what each region lacks of a bucket. Regions that lack nothing are left out."""
 
     bucket: str
@@ -232,7 +232,7 @@ class TreeAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SumTree(Query[TreeAnswer]):
+class SumTree(ShardQuery[TreeAnswer]):
     """Asks for the leaves of `branches`, or without any for all branches. Refused: Unavailable geo.not_shared until
     the bucket is shared under this identity and all its versions have entries.
     """
@@ -249,7 +249,7 @@ class SightingsAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SurveyLeaves(Query[SightingsAnswer]):
+class SurveyLeaves(ShardQuery[SightingsAnswer]):
     """Asks for a page of the entries in some leaves, by leaf, key and slot. Tombstones are among them."""
 
     bucket: str
@@ -259,7 +259,7 @@ class SurveyLeaves(Query[SightingsAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SurveyKey(Query[SightingsAnswer]):
+class SurveyKey(ShardQuery[SightingsAnswer]):
     """Asks for a page of the entries of a key: first those that the region lacks, then the newest."""
 
     bucket: str
@@ -268,7 +268,7 @@ class SurveyKey(Query[SightingsAnswer]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SurveyFailures(Query[SightingsAnswer]):
+class SurveyFailures(ShardQuery[SightingsAnswer]):
     """Asks for a page of failed retries, by key and slot: either the dead letters (`parked`) or the others."""
 
     bucket: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.base.ids import BlockId, NodeId
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NAMES_MAX = 1_000
@@ -73,7 +73,7 @@ class ShardStanding:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetShardStanding(Query[ShardStanding]):
+class GetShardStanding(ShardQuery[ShardStanding]):
     """The one question that a closed shard answers."""
 
 
@@ -86,7 +86,7 @@ class MedianAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindMedian(Query[MedianAnswer]):
+class FindMedian(ShardQuery[MedianAnswer]):
     """Asks where the keys that have objects are cut in halves. It goes over all of them."""
 
 
@@ -96,7 +96,7 @@ class ClaimedAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindClaimed(Query[ClaimedAnswer]):
+class FindClaimed(ShardQuery[ClaimedAnswer]):
     """Asks where the bytes of these names lie, in their order. Raises NotFound meta.no_such_manifest."""
 
     names: tuple[BlockId, ...]
@@ -117,14 +117,14 @@ class ForeignNames:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListUnusedNames(Query[ForeignNames]):
+class ListUnusedNames(ShardQuery[ForeignNames]):
     """Asks for a page of the foreign names that nothing here uses any more. A shard that trims tells none."""
 
     after: BlockId
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FindUsedNames(Query[ForeignNames]):
+class FindUsedNames(ShardQuery[ForeignNames]):
     """Asks which of these are foreign names in use here. Raises Busy meta.shard_trimming."""
 
     names: tuple[BlockId, ...]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from dwd.base.blocks import StoredBlock
 from dwd.base.ids import JobId, Stamp
 from dwd.base.versions import Versioning
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.commands import StageRemote
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -110,7 +110,7 @@ class InspectionAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class InspectVersions(Query[InspectionAnswer]):
+class InspectVersions(ShardQuery[InspectionAnswer]):
     """With `whole`, inline bytes and blocks come too."""
 
     job: JobId

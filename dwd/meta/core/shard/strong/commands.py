@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.ids import RegionId, Stamp
-from dwd.meta.core.query import Query
+from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote, OldDraft, PactMark, PactMarks
 
 NEWS_MAX = 200
@@ -90,7 +90,7 @@ class SweepPacts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetVote(Query[KeyVote]):
+class GetVote(ShardQuery[KeyVote]):
     """Asks for the voter's row of a key."""
 
     bucket: str
@@ -106,7 +106,7 @@ class VotesPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListVotes(Query[VotesPage]):
+class ListVotes(ShardQuery[VotesPage]):
     """Asks for the voter's rows."""
 
     bucket: str
@@ -123,7 +123,7 @@ class UnusedVotesPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CountUnusedVotes(Query[UnusedVotesPage]):
+class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
     """Asks how many of the next COUNTED_VOTES_MAX rows name no object. It needs COUNT_VOTES_VERSION."""
 
     bucket: str
@@ -132,7 +132,7 @@ class CountUnusedVotes(Query[UnusedVotesPage]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetPactMarks(Query[PactMarks]):
+class GetPactMarks(ShardQuery[PactMarks]):
     """Asks what MarkPact has set."""
 
     bucket: str
@@ -152,7 +152,7 @@ class Footing:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetFooting(Query[Footing]):
+class GetFooting(ShardQuery[Footing]):
     """Asks for the footing of a key, and for one of its drafts."""
 
     bucket: str
@@ -169,7 +169,7 @@ class NewsPage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListNews(Query[NewsPage]):
+class ListNews(ShardQuery[NewsPage]):
     """Asks what this voter has accepted, and the region is not known to show."""
 
     bucket: str
@@ -180,7 +180,7 @@ class ListNews(Query[NewsPage]):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SiftNews(Query[NewsPage]):
+class SiftNews(ShardQuery[NewsPage]):
     """Asks which of these this region does not show yet."""
 
     bucket: str
@@ -197,7 +197,7 @@ class PactChores:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class GetPactChores(Query[PactChores]):
+class GetPactChores(ShardQuery[PactChores]):
     """Asks what is left to tidy. Drafts from `before` count as old."""
 
     before: Stamp
