@@ -24,6 +24,8 @@ ORPHAN_GRACE_SECONDS = 24 * 3600
 """A fragment younger than this is nobody's orphan; blocks older than half of it cannot be named for the first time."""
 BLOCK_COPY_SECONDS_MAX = 180.0
 """A repair, a new profile or a rewrite writes no fragment later than this after it began to read the block."""
+CALL_SECONDS = 10.0
+"""The default deadline of one call to a Raft group or to another node."""
 KEY_BYTES_MAX = 1_024
 LIST_PAGE_MAX = 1_000
 MESSAGE_BYTES_MAX = 8 * MIB

@@ -12,6 +12,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvariantViolation
 from dwd.base.json_form import from_json, to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
@@ -24,7 +25,6 @@ from dwd.net.pki.rewrap import RECORD_PURPOSE
 A = TypeVar("A")
 V = TypeVar("V")
 
-CALL_SECONDS = 10.0
 UPDATE_ATTEMPTS = 20
 
 

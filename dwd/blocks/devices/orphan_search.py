@@ -16,6 +16,7 @@ from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import BlockId, Stamp
+from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -23,7 +24,6 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 PAGE = 256
 SUSPECTS_MAX = 10_000
 SETTLE_SECONDS = 120.0
-CALL_SECONDS = 10.0
 
 
 class BlockRows(Protocol):

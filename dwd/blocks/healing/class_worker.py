@@ -9,6 +9,7 @@ from __future__ import annotations
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.ids import BlockId, GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.goals import policy_of
@@ -22,7 +23,6 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
 
-CALL_SECONDS = 10.0
 BLOCK_SECONDS = 60.0
 PAGE = 16
 """Blocks in one piece of work, one after another."""

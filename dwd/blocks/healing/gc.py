@@ -17,6 +17,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, stamp_of
+from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.leftovers import Leftovers
@@ -32,7 +33,6 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.worker import Progress
 
-CALL_SECONDS = 10.0
 WAITING_MAX = 100_000
 """Blocks remembered as done but for devices that are away; one forgotten is deleted again, which does no harm."""
 IDLE_SECONDS_MAX = 60.0

@@ -16,7 +16,7 @@ from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import GroupId, NodeId
-from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
 from dwd.blocks.healing.presence import without
@@ -31,7 +31,6 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
-CALL_SECONDS = 10.0
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
 TARGET_BATCHES_MAX = 3

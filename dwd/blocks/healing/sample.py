@@ -16,6 +16,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import BlockId, GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.codec import encode, rebuild
 from dwd.blocks.devices.fragments import Fragments, Purpose
@@ -38,7 +39,6 @@ from dwd.runtime.worker import Progress
 SAMPLES_A_PASS = 1_000
 """Of each shard, spread over the period."""
 PLACEMENTS = 1 << 16
-CALL_SECONDS = 10.0
 BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
 """Memory a proof takes, in blocks with their fragments: those fetched, and those encoded to compare."""

@@ -13,6 +13,7 @@ from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, job_name
+from dwd.base.limits import CALL_SECONDS
 from dwd.cluster.sharding.busy import backup_under_way, jobs_by_shard, shard_jobs
 from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
@@ -26,7 +27,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
 from dwd.meta.jobs.store import JobStore
-from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.worker import Progress
 
 VERSION = 15

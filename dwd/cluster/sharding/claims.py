@@ -14,14 +14,13 @@ from collections.abc import Sequence
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
 from dwd.base.ids import BlockId, GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.resharding import commands
 from dwd.meta.core.shard.resharding.bounds import TRIMMING
 from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
-
-CALL_SECONDS = 10.0
 
 
 class ClaimsWorker:

@@ -17,6 +17,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.cluster.sharding.busy import in_the_way, job_on, require_first
 from dwd.cluster.sharding.core.decisions import Action
@@ -33,7 +34,6 @@ from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.membership import pin_of
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.ports import JobMeta
-from dwd.meta.records import CALL_SECONDS
 
 PIN, LEARN, CHANGE, REMOVE, UNPIN = STEPS = (
     "pin the new members",

@@ -12,6 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
 from dwd.base.json_form import from_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.cluster.sharding import busy
 from dwd.cluster.sharding.resharder import call_off
@@ -33,7 +34,6 @@ from dwd.raft.core.configuration_codec import decode_configuration
 SHARD = "shard"
 RESERVE, SWITCH, TRIM = "reserve", "copy and switch", "trim"
 BACKUP_TRACKS = "backup.track"
-CALL_SECONDS = 10.0
 LOOK_SECONDS = 0.1
 TRIM_LOOK_SECONDS = 0.5
 READY_SECONDS_MAX = 3_600.0

@@ -13,6 +13,7 @@ from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absences, announcement, check_reason
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
@@ -23,7 +24,6 @@ from dwd.meta.jobs.ports import JobMeta
 from dwd.runtime.worker import Progress
 
 SECONDS_MAX = 7 * DAY_SECONDS
-CALL_SECONDS = 10.0
 BEGAN, ENDED = "maintenance.began", "maintenance.ended"
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
@@ -22,7 +23,6 @@ from dwd.objects.lifecycle.scanner import DueUpload, DueVersion, Page
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
-CALL_SECONDS = 10.0
 MOVED_BYTES_MAX = 512 * 1024
 """The most header bytes in one command."""
 

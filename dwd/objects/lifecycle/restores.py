@@ -8,6 +8,7 @@ from __future__ import annotations
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, LogIndex
+from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import DueRestores, Moved, Restored, RestoreVersion
@@ -17,7 +18,6 @@ from dwd.objects.core.headers import decode_more
 from dwd.objects.restore import restoring
 from dwd.runtime.worker import Progress
 
-CALL_SECONDS = 10.0
 PAGE = 100
 LOOK_SECONDS_MAX = 3600.0
 """A shard where nothing changes is looked at so often while it has copies."""

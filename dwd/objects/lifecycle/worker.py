@@ -14,6 +14,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable, VersionRefused
 from dwd.base.ids import GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
@@ -23,7 +24,7 @@ from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of
 from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, decode_pass, digest_of, pass_now
-from dwd.objects.lifecycle.executor import CALL_SECONDS, ActionExecutor
+from dwd.objects.lifecycle.executor import ActionExecutor
 from dwd.objects.lifecycle.scanner import Scanner
 from dwd.objects.old_disks import require_caught_up
 from dwd.runtime.observability import metrics

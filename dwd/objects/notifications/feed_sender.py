@@ -14,6 +14,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt
 from dwd.base.ids import GroupId, LogIndex, Stamp
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.notifications import Event, Rule, cursor_name
 from dwd.base.versions import CURRENT
 from dwd.meta.client import MetaClient
@@ -25,7 +26,7 @@ from dwd.meta.core.shard.outbox.rows import Details
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.rows import Change
 from dwd.objects.notifications.core.records import ObjectEvent, message
-from dwd.objects.notifications.outboxes import CALL_SECONDS, TOLD, subscriptions
+from dwd.objects.notifications.outboxes import TOLD, subscriptions
 from dwd.objects.notifications.webhook import Poster, Webhook
 
 PAGE = 200

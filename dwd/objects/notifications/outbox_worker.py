@@ -18,6 +18,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, LogIndex
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.notifications import KIND
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import Size
@@ -27,7 +28,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.objects.notifications.disk_budget import DiskBudget
-from dwd.objects.notifications.outboxes import CALL_SECONDS, DROPPED, Outboxes, subscriptions
+from dwd.objects.notifications.outboxes import DROPPED, Outboxes, subscriptions
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress

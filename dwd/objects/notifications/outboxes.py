@@ -9,12 +9,11 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, LogIndex
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, ListQueues, ListSubscriptions, Subscription
 from dwd.runtime.observability.metrics import Audience, counter
-
-CALL_SECONDS = 10.0
 
 TOLD = counter("dwd.notifying.told", "Events that webhooks took", "{event}", needed_by=Audience.OWNERS)
 DROPPED = counter("dwd.notifying.dropped", "Events that an outbox lost", "{event}", needed_by=Audience.OWNERS)

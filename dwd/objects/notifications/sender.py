@@ -14,6 +14,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, stamp_ms
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
@@ -21,7 +22,7 @@ from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
 from dwd.objects.notifications.backoff import Pause, next_pause
 from dwd.objects.notifications.core.records import ObjectEvent, message
 from dwd.objects.notifications.feed_sender import FeedSender
-from dwd.objects.notifications.outboxes import CALL_SECONDS, DROPPED, TOLD
+from dwd.objects.notifications.outboxes import DROPPED, TOLD
 from dwd.objects.notifications.webhook import Poster, Webhook
 
 MESSAGE_EVENTS_MAX = 200

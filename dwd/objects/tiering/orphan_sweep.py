@@ -15,7 +15,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, BlockId
-from dwd.base.limits import ORPHAN_GRACE_SECONDS
+from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, FindBlocks
@@ -27,7 +27,6 @@ from dwd.runtime.worker import Progress
 PASS_SECONDS = ORPHAN_GRACE_SECONDS + 60.0
 AGAIN_SECONDS = 3600.0
 """The delay before a failed page is retried."""
-CALL_SECONDS = 10.0
 NOTED_MAX = 100_000
 """The most suspected orphans that are remembered. The others wait for the next pass."""
 _NAME = re.compile(r"[0-9a-f]{32}")
