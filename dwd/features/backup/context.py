@@ -8,9 +8,10 @@ from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import ClusterId, NodeId
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.jobs.store import JobStore
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.context import Context
 from dwd.objects.transfer.remotes import Remotes

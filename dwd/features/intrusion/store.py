@@ -14,6 +14,7 @@ from functools import lru_cache
 from dwd.base.clock import Clock
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.intrusion.core.detectors import Detector
 from dwd.features.intrusion.core.directory import Credential
 from dwd.features.intrusion.core.known_networks import KnownNetworks
@@ -23,7 +24,7 @@ from dwd.meta.core.control.queries import AccessKeyAnswer
 from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRecords
 from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
 from dwd.meta.core.control.state import Part
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 
 LOCKOUTS = "security.lockout/"

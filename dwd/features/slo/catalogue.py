@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.declaration import TIER
 from dwd.base.slo.objectives import Objective, in_force
 from dwd.base.units import counted
@@ -14,7 +15,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.records.commands import ABSENT
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 
 _ONE = "applied"
 

@@ -13,6 +13,7 @@ from typing import Protocol
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import Objective, Unit
 from dwd.features.slo.catalogue import Catalogue
@@ -22,7 +23,6 @@ from dwd.features.slo.spool import Spool
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.slo_counters.table import VERSION
-from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.worker import Progress
 
 TICK_SECONDS = 2.0

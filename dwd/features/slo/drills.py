@@ -8,6 +8,7 @@ from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Unit
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import TICK_SECONDS, burning_seconds
@@ -17,7 +18,6 @@ from dwd.features.slo.reader import SloReader
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.slo_counters.commands import MINUTE, AddTallies, Dimension, TallyCause, TallyCell, TallySum
 from dwd.meta.core.control.slo_counters.table import VERSION
-from dwd.meta.records import CALL_SECONDS
 
 
 class Figure(Protocol):

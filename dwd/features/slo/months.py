@@ -10,6 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.reports.html_form import as_html
 from dwd.base.reports.markdown_form import as_markdown
 from dwd.base.slo.objectives import Objective
@@ -23,7 +24,7 @@ from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 from dwd.runtime.worker import Progress
 
 REPORTS_KEPT = 60

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Objective, Unit
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import QUIET_SECONDS
@@ -21,7 +22,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, Severity
 from dwd.meta.core.control.slo_counters.commands import QUARTER, ListTallies, SumTallies, TallySpan
 from dwd.meta.core.query import Query
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 
 A = TypeVar("A")
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import JobId, NodeId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.releases import Release
 from dwd.features.upgrade.core.values import Method
 from dwd.features.upgrade.ports import Cluster, Switcher
@@ -16,7 +17,6 @@ from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.ports import JobMeta
-from dwd.meta.records import CALL_SECONDS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,13 +22,14 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.formats.audit.events import AuditEvent, encode_event
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.base.json_form import to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording.core.queries import FormerKey
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import FOUNDED_KIND, RENEWAL_VERSION, VERSION, AppendActs
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import BY_FOUNDING
-from dwd.meta.records import CALL_SECONDS, Kept, Records
+from dwd.meta.records import Kept, Records
 from dwd.net.keys.keyring import Keyring
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.runtime.worker import Progress

@@ -20,6 +20,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import AUDIT_GROUP, LogIndex, NodeId, hex_id
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.core.status import unavailable
 from dwd.meta.client import MetaClient
@@ -34,7 +35,6 @@ A = TypeVar("A")
 
 ASK_SECONDS = 5.0
 """One replica gets so long."""
-CALL_SECONDS = 10.0
 SUSPECT_SECONDS = 60.0
 """A node has the replicas scanned at most so often."""
 

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from dwd.base.clock import Clock
 from dwd.base.formats.compliance import CheckId, Scope
 from dwd.base.json_form import to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.enforcement.core.history import (
     NOT_ENABLED,
@@ -31,7 +32,7 @@ from dwd.features.compliance.enforcement.core.history import (
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
-from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
+from dwd.meta.records import Kept, Records, numbered
 
 SHEETS, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
 ENTRIES_KEPT = 2_000

@@ -11,6 +11,7 @@ from collections.abc import Awaitable
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import PURPOSE_HEADER, REFUSAL, CheckId
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.enforcement.core.grants import Grant, Holder, Need, Purpose
 from dwd.features.compliance.enforcement.core.switches import Guard, Switches, refusal
 from dwd.features.compliance.enforcement.grant_store import GrantStore
@@ -18,7 +19,6 @@ from dwd.features.compliance.enforcement.guards import switches_of
 from dwd.features.compliance.enforcement.safeguards import Safeguards, require_encrypted
 from dwd.features.compliance.enforcement.sessions import SIGN_IN_HEADER, Sessions
 from dwd.meta.client import MetaClient
-from dwd.meta.records import CALL_SECONDS
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
 from dwd.runtime.observability.metrics import Audience, counter

@@ -10,6 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.ids import hex_id
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.remarks import kept_remark
 from dwd.base.units import format_duration
 from dwd.base.validation.fields import Refusal, TextField, declare
@@ -31,7 +32,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
 from dwd.meta.events import record
-from dwd.meta.records import CALL_SECONDS
 from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.objects.core.names import KEY

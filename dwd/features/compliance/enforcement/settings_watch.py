@@ -12,6 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, hex_id, parse_hex_id
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Texts
 from dwd.base.units import first_few
@@ -24,7 +25,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.rows import BucketState, SettingRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 from dwd.net.keys.keyring import Keyring
 from dwd.runtime.worker import Progress
 

@@ -10,9 +10,10 @@ from typing import Generic, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, VersionRefused
 from dwd.base.json_form import from_json, to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow
-from dwd.meta.records import CALL_SECONDS, Records, until_uncontended
+from dwd.meta.records import Records, until_uncontended
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import first_few
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
@@ -17,7 +18,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
-from dwd.meta.records import CALL_SECONDS
 from dwd.objects.access.acl import PUBLIC, Group
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership

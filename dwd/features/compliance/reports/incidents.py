@@ -18,6 +18,7 @@ from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotF
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
 from dwd.base.ids import event_name
 from dwd.base.json_form import to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.units import first_few
 from dwd.features.compliance.reports.core import incidents as rules
@@ -26,7 +27,7 @@ from dwd.features.compliance.reports.settings import INCIDENT_SILENCE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
-from dwd.meta.records import CALL_SECONDS, UPDATE_ATTEMPTS, Kept, Records, numbered
+from dwd.meta.records import UPDATE_ATTEMPTS, Kept, Records, numbered
 
 OPEN_MAX = 200
 INCIDENTS_MAX = 10_000

@@ -8,6 +8,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope
 from dwd.base.ids import CONTROL_GROUP, ClusterId
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.reports.core.reviews import Decision, Entry, Stage, decisions_when_due, finding_of
 from dwd.features.compliance.reports.holders import CANARY
 from dwd.features.compliance.reports.reviews import Reviews
@@ -16,7 +17,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.queries import GetUser
 from dwd.meta.core.control.rows import Standing
-from dwd.meta.records import CALL_SECONDS
 from dwd.runtime.worker import Progress
 
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, counted, first_few, format_time
 from dwd.features.audit.recording.ports import AuditLog
@@ -34,7 +35,7 @@ from dwd.meta import events
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
-from dwd.meta.records import CALL_SECONDS, Kept, Records, numbered
+from dwd.meta.records import Kept, Records, numbered
 
 REVIEWS_KEPT = 100
 HOLDERS_MAX = 10_000

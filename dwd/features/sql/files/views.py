@@ -16,6 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.json_form import to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import KIB
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.rules import form, length
@@ -32,7 +33,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.events import record
-from dwd.meta.records import CALL_SECONDS, Records
+from dwd.meta.records import Records
 from dwd.objects.access.actions import Action
 from dwd.objects.access.token_scopes import Need
 from dwd.objects.authorisation import visit

@@ -15,6 +15,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.intrusion.core.cidr import cidrs_of
 from dwd.features.intrusion.core.detectors import Detector
@@ -23,7 +24,6 @@ from dwd.features.intrusion.detection_log import ACTION
 from dwd.features.sql.core.findings import InjectionFinding, Technique
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.events import Proposing, record
-from dwd.meta.records import CALL_SECONDS
 from dwd.net.middleware.request import Request
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress

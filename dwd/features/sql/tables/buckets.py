@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable
 
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import holds
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables.access import Right, ScanAccess
-from dwd.meta.records import CALL_SECONDS
 from dwd.meta.usage import usage
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, VersionRefused
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.work import Work
 from dwd.features.sql.core.pages import BETWEEN, NULL, join_page
 from dwd.features.sql.core.ranges import ALL, Range, Ranges, beginning, common, holds, united
@@ -17,7 +18,6 @@ from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.tables.access import Right, ScanAccess
 from dwd.meta.core.shard.column_scan.queries import ROWS_MAX, ObjectColumns, ObjectFact, ScanObjects
 from dwd.meta.range_scan import PAGE_BYTES, next_page
-from dwd.meta.records import CALL_SECONDS
 from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action

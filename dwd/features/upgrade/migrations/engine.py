@@ -14,14 +14,9 @@ from contextlib import suppress
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.migrations import Description, Scope, checksum_changed
-from dwd.features.upgrade.migrations.ports import (
-    CALL_SECONDS,
-    LONG_SECONDS,
-    MigratingMeta,
-    MigratingNodes,
-    NodeVersions,
-)
+from dwd.features.upgrade.migrations.ports import LONG_SECONDS, MigratingMeta, MigratingNodes, NodeVersions
 from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, concerns, migration_status
 from dwd.features.upgrade.migrations.walker import ROWS_PER_SECOND, Walked, Walker
 from dwd.meta.core.control.queries import GetTopology, Topology

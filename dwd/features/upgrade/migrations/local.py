@@ -10,7 +10,8 @@ from pathlib import Path
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
 from dwd.base.ids import GroupId, LogIndex
-from dwd.features.upgrade.migrations.ports import CALL_SECONDS, HeldGroup, NodeVersions
+from dwd.base.limits import CALL_SECONDS
+from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.meta.core.versions import AUTOMATIC, KNOWN, Versions
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.dry_run import DryRunResult, dry_run_migrations

@@ -16,7 +16,6 @@ from dwd.meta.store.dry_run import DryRunResult
 
 A = TypeVar("A")
 
-CALL_SECONDS = 10.0
 LONG_SECONDS = 600.0
 """For a rehearsal of one group, a count of its rows, or cutting the logs of one node."""
 

@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId
-from dwd.features.upgrade.migrations.ports import CALL_SECONDS, MigratingMeta
+from dwd.base.limits import CALL_SECONDS
+from dwd.features.upgrade.migrations.ports import MigratingMeta
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger, Ledger, MigrateRows
 from dwd.meta.core.migrations.stepper import Stepper

@@ -13,6 +13,7 @@ from typing import Any, TypeVar, cast
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import JobId, job_name
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.regions import Federation, Region
 from dwd.base.releases import Release, Series, skips_a_series
 from dwd.base.units import first_few
@@ -36,7 +37,7 @@ from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.jobs.store import JobStore
-from dwd.meta.records import CALL_SECONDS, RecordBackend, Records, until_uncontended
+from dwd.meta.records import RecordBackend, Records, until_uncontended
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
 
 A = TypeVar("A")

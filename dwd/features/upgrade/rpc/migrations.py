@@ -8,8 +8,9 @@ from typing import Any
 import grpc
 
 from dwd.base.ids import GroupId, LogIndex, NodeId
+from dwd.base.limits import CALL_SECONDS
 from dwd.features.upgrade.migrations.local import LocalMigrations
-from dwd.features.upgrade.migrations.ports import CALL_SECONDS, LONG_SECONDS, HeldGroup, NodeVersions
+from dwd.features.upgrade.migrations.ports import LONG_SECONDS, HeldGroup, NodeVersions
 from dwd.meta.store.dry_run import DryRunResult
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels

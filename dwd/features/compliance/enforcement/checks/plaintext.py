@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted, format_time
 from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of
@@ -18,7 +19,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.range_scan import next_page
-from dwd.meta.records import CALL_SECONDS, Kept, Records, until_uncontended
+from dwd.meta.records import Kept, Records, until_uncontended
 from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.objects.context import Context
 

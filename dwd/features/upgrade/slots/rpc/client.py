@@ -8,14 +8,13 @@ from contextlib import asynccontextmanager
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.installation import SUPERVISOR_PORT_OFFSET, Fitness, Installation
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.releases import Release, Series
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.slots.v1 import slots_pb2 as pb
 from dwd.pb.slots.v1 import slots_pb2_grpc as wire
-
-CALL_SECONDS = 10.0
 
 
 def supervisor_address(grpc_address: str) -> str:
