@@ -90,9 +90,9 @@ def format_instant(unix_ms: int) -> str:
     return f"{datetime.fromtimestamp(unix_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{unix_ms % 1000:03}Z"
 
 
-def counted(number: int, what: str) -> str:
-    """Renders "1 backup" or "2 backups"."""
-    return f"{number} {what}" + ("" if number == 1 else "s")
+def counted(number: int, what: str, *, commas: bool = False) -> str:
+    """Renders "1 backup" or "2000 backups", and with `commas` "2,000 backups"."""
+    return f"{number:{',' if commas else ''}} {what}" + ("" if number == 1 else "s")
 
 
 def first_few(names: Iterable[object], most: int = 6) -> str:

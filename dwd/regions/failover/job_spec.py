@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
-from dwd.base.units import first_few, format_bytes
+from dwd.base.units import counted, first_few, format_bytes
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.regions.failover.context import FailoverContext
@@ -105,7 +105,7 @@ def lacking(found: RegionStanding) -> str:
 
 def changes(count: int, size: int) -> str:
     """Returns an amount of changes in words."""
-    return f"{count} change{'' if count == 1 else 's'} ({format_bytes(size)})"
+    return f"{counted(count, 'change')} ({format_bytes(size)})"
 
 
 def await_catching_up(region: Region) -> str:

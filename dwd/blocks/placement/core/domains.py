@@ -13,6 +13,7 @@ from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.policy import Goal
+from dwd.base.units import counted
 
 DEVICES_MAX = 65_535
 
@@ -36,9 +37,9 @@ class Domains:
         return sum(len(zone) for zone in self.zones)
 
     def __str__(self) -> str:
-        parts = [_count(self.devices, "device"), _count(self.nodes, "node")]
+        parts = [counted(self.devices, "device", commas=True), counted(self.nodes, "node", commas=True)]
         if len(self.zones) > 1:
-            parts.append(_count(len(self.zones), "zone"))
+            parts.append(counted(len(self.zones), "zone", commas=True))
         return " on ".join(parts[:2]) + "".join(f" in {part}" for part in parts[2:])
 
 
@@ -79,7 +80,7 @@ def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains
     if not 0 < zones <= nodes <= devices <= DEVICES_MAX:
         raise InvalidArgument(
             "blocks.impossible_cluster",
-            f"{_count(devices, 'device')} on {_count(nodes, 'node')} in {_count(zones, 'zone')} cannot be",
+            f"{counted(devices, 'device', commas=True)} on {counted(nodes, 'node', commas=True)} in {counted(zones, 'zone', commas=True)} cannot be",
             hint=f"every zone has a node and every node a device; at most {DEVICES_MAX:,} devices",
         )
     per_node = [devices // nodes + (n < devices % nodes) for n in range(nodes)]
@@ -137,7 +138,3 @@ def _losses(held: tuple[int, ...], parity: int) -> int:
 
 def _falling(counts: Iterable[int]) -> tuple[int, ...]:
     return tuple(sorted((count for count in counts if count), reverse=True))
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number:,} {what}" + ("" if number == 1 else "s")

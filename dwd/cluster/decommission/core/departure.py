@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.core.movement import Movement, Survival
@@ -249,7 +249,7 @@ def _lines(
 ) -> Iterator[str]:
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
     verb = "is given up" if dead else "is emptied"
-    yield f"{node.name} ({_place(node)}) {verb}: {_count(devices, 'device')}, member of {_count(len(changes), 'group')}"
+    yield f"{node.name} ({_place(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {counted(len(changes), 'group', commas=True)}"
     if successor is not None:
         yield f"{successor.name} ({_place(successor)}) takes its place"
     voting = [change for change in changes if change.votes]
@@ -271,7 +271,7 @@ def _lines(
 
 def _estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:
     verb = "are rebuilt from others" if dead else "move away"
-    yield f"{format_bytes(facts.held_bytes)} in fragments of {_count(facts.held_blocks, 'block')} {verb}"
+    yield f"{format_bytes(facts.held_bytes)} in fragments of {counted(facts.held_blocks, 'block', commas=True)} {verb}"
     besides = sum(arrival.takes for arrival in arrivals) - facts.held_bytes
     if besides > 0:
         yield f"{format_bytes(besides)} more move between the devices that stay, as the new layout wants"
@@ -280,7 +280,3 @@ def _estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> It
         yield f"{facts.name_of(arrival.node)} {hex_id(arrival.device)}: takes {format_bytes(arrival.takes)}{left}"
     if len(arrivals) > LISTED_MAX:
         yield f"and {len(arrivals) - LISTED_MAX} more devices take the rest"
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number:,} {what}" if number == 1 else f"{number:,} {what}s"
