@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, for_terminal, table
-from dwd.base.units import format_bytes, natural
+from dwd.base.units import counted, format_bytes, natural
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -30,7 +30,7 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
     """Returns the line of totals."""
     groups = found.groups
     led = sum(1 for g in groups if g.leader)
-    parts = [f"{len(groups)} group{'s' if len(groups) != 1 else ''}, {led} with a leader"]
+    parts = [f"{counted(len(groups), 'group')}, {led} with a leader"]
     counted = {
         "between two configurations": sum(1 for g in groups if g.joint),
         "asleep": sum(1 for g in groups if g.hibernating),

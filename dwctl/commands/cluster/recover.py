@@ -13,6 +13,7 @@ from dwctl.tables import Column, Table, table
 from dwctl.text import when
 from dwctl.views.raft_page import epoch_name
 from dwd.base.errors import Conflict, Unavailable
+from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -93,7 +94,7 @@ def apply(
     groups = len(last.groups)
     sink.value(
         as_document(last),
-        f"recovered: {groups} group{'s' if groups != 1 else ''} carried on, recovery epoch {epoch_name(last.epoch)}",
+        f"recovered: {counted(groups, 'group')} carried on, recovery epoch {epoch_name(last.epoch)}",
     )
     for warning in last.warnings:
         sink.note(f"warning: {warning}")
@@ -142,7 +143,7 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
     """The plan for people: sentences first, a table of what each survivor holds, what may be lost, the hash."""
     groups, alive = len(found.groups), len(found.alive)
     lines = (
-        f"{groups} group{'s' if groups != 1 else ''} without a quorum, {alive} with one",
+        f"{counted(groups, 'group')} without a quorum, {alive} with one",
         f"survivors: {_named(found.nodes)}",
         f"gone, and fenced until wiped: {_named(found.gone)}",
     )

@@ -10,7 +10,7 @@ import typer
 from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import ID_CHARS, Column, table
 from dwctl.text import when
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import topology_pb2
@@ -139,4 +139,4 @@ def _quorum(cost: topology_pb2.LossCost) -> str:
 def _stopped(cost: topology_pb2.LossCost) -> str:
     if cost.control_stopped:
         return "control"
-    return f"{cost.groups_stopped} group{'' if cost.groups_stopped == 1 else 's'}"
+    return counted(cost.groups_stopped, "group")

@@ -10,7 +10,7 @@ from dwctl.session import ContextOption, JsonFlag, admin, as_document, output
 from dwctl.tables import Column, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.short_ids import chosen_id
-from dwd.base.units import format_bytes, natural
+from dwd.base.units import counted, format_bytes, natural
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -97,6 +97,4 @@ def set_(
         reply = client.change(
             client.stub.SetWorker, client.pb.SetWorkerRequest(name=name, node=node, paused=pause, pace=pace)
         )
-    output(as_json).value(
-        as_document(reply), f"changed {name} on {reply.changed} node{'s' if reply.changed != 1 else ''}"
-    )
+    output(as_json).value(as_document(reply), f"changed {name} on {counted(reply.changed, 'node')}")

@@ -13,7 +13,7 @@ import typer
 from dwctl.jobs import DryRunFlag, WaitFlag, run_job
 from dwctl.session import ContextOption, JsonFlag, YesFlag, admin, output
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -180,7 +180,7 @@ def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
 
 
 def _tell(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Output) -> None:
-    amount = f"{tally.copied:,} file{'' if tally.copied == 1 else 's'}, {format_bytes(tally.copied_bytes)}"
+    amount = f"{counted(tally.copied, 'file', commas=True)}, {format_bytes(tally.copied_bytes)}"
     told = [f"would copy {amount}" if spec.dry_run else f"copied {amount} in {format_duration(seconds)}"]
     told += [f"{tally.same:,} unchanged"] if tally.same else []
     told += [f"skipped {tally.skipped:,} (symbolic links, special files)"] if tally.skipped else []
