@@ -5,23 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from dwd.objects.notifications.webhook import Webhook
+from dwd.runtime.delivery import Destination
 
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pause:
-    """Lasts `until` then on the monotonic clock, or until the remote of the webhook is changed."""
+@dataclass(slots=True, kw_only=True)
+class WebhookDestination(Destination):
+    """A webhook, or one of its queues. The back-off also ends when the remote of the webhook is changed."""
 
-    webhook: Webhook | None
-    until: float
-    seconds: float
+    webhook: Webhook | None = None
 
     def holds(self, webhook: Webhook | None, now: float) -> bool:
-        return self.webhook == webhook and now < self.until
+        return self.pause_seconds > 0 and self.webhook == webhook and now < self.due
 
-
-def next_pause(last: Pause | None, webhook: Webhook | None, now: float) -> Pause:
-    """Doubles the `last` pause, up to the maximum."""
-    seconds = PAUSE_SECONDS_MIN if last is None else min(PAUSE_SECONDS_MAX, 2 * last.seconds)
-    return Pause(webhook=webhook, until=now + seconds, seconds=seconds)
+    def extend(self, webhook: Webhook | None, now: float) -> None:
+        self.webhook = webhook
+        self.back_off(now, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)

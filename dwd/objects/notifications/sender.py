@@ -19,7 +19,7 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
-from dwd.objects.notifications.backoff import Pause, next_pause
+from dwd.objects.notifications.backoff import WebhookDestination
 from dwd.objects.notifications.core.records import ObjectEvent, message
 from dwd.objects.notifications.feed_sender import FeedSender
 from dwd.objects.notifications.outboxes import DROPPED, TOLD
@@ -51,7 +51,7 @@ class Sender:
         self._region, self._name = region, name
         self.feed = FeedSender(meta=meta, clock=clock, poster=poster, region=region, name=name)
         self._message_events, self._smaller_until = MESSAGE_EVENTS_MAX, 0.0
-        self._pauses: dict[Queue, Pause] = {}
+        self._pauses: dict[Queue, WebhookDestination] = {}
         self.refusal: Unavailable | None = None
         """The last error that paused only one queue, while any is paused."""
         self._last: Queue = (GroupId(0), _FEED)
@@ -129,7 +129,8 @@ class Sender:
                 self._message_events, self._smaller_until = len(events) // 2, now + SMALLER_SECONDS
                 return True
             if status in _REFUSALS:
-                self._pauses[group, bucket], self.refusal = next_pause(pause, webhook, now), error
+                self._pauses.setdefault((group, bucket), WebhookDestination()).extend(webhook, now)
+                self.refusal = error
             raise
         self._pauses.pop((group, bucket), None)
         TOLD.add(len(events))

@@ -12,10 +12,11 @@ from dwd.base.errors import Corrupt, DwError, NotFound, WrongShard
 from dwd.base.notifications import KIND, Rule, decode_rules
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
-from dwd.objects.notifications.backoff import Pause, next_pause
+from dwd.objects.notifications.backoff import WebhookDestination
 from dwd.objects.notifications.outboxes import Outboxes
 from dwd.objects.notifications.sender import TURN_SECONDS, Queue, Sender
 from dwd.objects.notifications.webhook import Poster, Webhook
+from dwd.runtime.delivery import start_rounds
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
@@ -59,11 +60,9 @@ class NotifyWorker:
         self._queues: dict[str, list[Queue]] = {}
         """Those that had events at the last look, by webhook."""
         self._senders: dict[str, Sender] = {}
-        self._pauses: dict[str, Pause] = {}
+        self._webhooks: dict[str, WebhookDestination] = {}
         self._slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
         self._retry_slots = asyncio.Semaphore(WEBHOOKS_AT_ONCE)
-        self._turns: dict[str, asyncio.Task[bool]] = {}
-        """Those under way, by webhook."""
         self._trouble: list[Exception] = []
         """What turns failed with since `work` raised it last."""
         self._raised = False
@@ -83,45 +82,45 @@ class NotifyWorker:
             for queue in queues:
                 self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
         if any(map(self._meta.leads, self._meta.shards())):
-            for name in {*self._rules[1], *self._queues, *self._senders} - self._turns.keys():
-                self._turns[name] = self._tasks.spawn(self._turn(name), name=self.name)
-        if not self._turns:
+            names_in_use = {*self._rules[1], *self._queues, *self._senders}
+            webhooks = ((name, self._webhooks.setdefault(name, WebhookDestination())) for name in names_in_use)
+            start_rounds(webhooks, self._turn, self._tasks, name=self.name)
+        turns = [state.task for state in self._webhooks.values() if state.task and not state.task.done()]
+        if not turns:
             return Progress.IDLE
-        ended, _ = await asyncio.wait(self._turns.values(), timeout=LOOK_SECONDS)
-        self._turns = {name: turn for name, turn in self._turns.items() if turn not in ended}
+        ended, running = await asyncio.wait(turns, timeout=LOOK_SECONDS)
         # Failures in a row would make the whole worker back off, and so hold up the webhooks that are well.
         self._raised = bool(self._trouble) and not self._raised
         if self._raised:
             first, self._trouble = self._trouble[0], []
             raise first
-        return Progress.BUSY if self._turns or any(turn.result() for turn in ended) else Progress.IDLE
+        return Progress.BUSY if running or any(turn.result() for turn in ended) else Progress.IDLE
 
-    async def _turn(self, name: str) -> bool:
+    async def _turn(self, name: str, state: WebhookDestination) -> bool:
         """Tell the webhook page after page, for a while; whether there may be more."""
-        has_failed = name in self._pauses or self._sender(name).refusal is not None
+        has_failed = state.pause_seconds > 0 or self._sender(name).refusal is not None
         async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
             try:
-                while await self._tell(name):
+                while await self._tell(name, state):
                     if self._clock.monotonic() >= until:
                         return True
             except Exception as error:  # noqa: BLE001 - `work` raises it
                 self._trouble.append(error)
             return False
 
-    async def _tell(self, name: str) -> bool:
+    async def _tell(self, name: str, state: WebhookDestination) -> bool:
         """Tell the webhook a page, unless it is to be left alone; whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
         rules, queues, sender = self._rules[1].get(name, {}), self._queues.get(name, []), self._sender(name)
         if not rules and not queues:
             await sender.feed.forget(led)
-            del self._senders[name]
-            _ = self._pauses.pop(name, None)
+            del self._senders[name], self._webhooks[name]
             return False
-        pause, webhook = self._pauses.get(name), None
+        webhook = None
         try:
             webhook = self._webhook_of(name)
-            if pause is not None and pause.holds(webhook, self._clock.monotonic()):
+            if state.holds(webhook, self._clock.monotonic()):
                 return False
             if webhook is None:
                 raise _missing(name.partition("/")[0], min(rules) if rules else queues[0][1])
@@ -131,11 +130,11 @@ class NotifyWorker:
         except DwError as error:
             _FAILED.add(1)
             if error is not sender.refusal:
-                self._pauses[name] = next_pause(pause, webhook, self._clock.monotonic())
+                state.extend(webhook, self._clock.monotonic())
             if error.code in {"notifying.webhook_failed", "notifying.webhook_missing"}:
                 await sender.discard_unwanted(queues, remote_exists=webhook is not None)
             raise
-        _ = self._pauses.pop(name, None)
+        state.pause_seconds = 0.0
         return more
 
     def _sender(self, name: str) -> Sender:

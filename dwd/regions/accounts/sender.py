@@ -6,7 +6,6 @@ and everything to one whose digest stays another, as after a return with old dis
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -22,6 +21,7 @@ from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import Keyring
 from dwd.regions.accounts.messages import AccountsPage, AskAccounts, OfferAccounts, OfferedAccount
 from dwd.regions.membership.ports import Links
+from dwd.runtime.delivery import Destination, start_rounds
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
@@ -35,15 +35,12 @@ _log = structlog.get_logger("dwd.accounts")
 
 
 @dataclass(slots=True)
-class _Follower:
+class _Follower(Destination):
     """What this leader knows of one region. `cursors` are those of revocations (True) and of the rest."""
 
     cursors: dict[bool, Stamp] = field(default_factory=dict)
-    due: float = 0.0
     digests: tuple[bytes, bytes] = (b"", b"")
     differences: int = 0
-    failing: bool = False
-    task: asyncio.Task[None] | None = None
 
 
 class AccountSender:
@@ -74,11 +71,9 @@ class AccountSender:
         federation = self._meta.view.federation()
         if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
             return Progress.IDLE
-        for region in federation.peers() if self._meta.leads(CONTROL_GROUP) else ():
-            follower = self._followers.setdefault(region.number, _Follower())
-            if follower.due <= self._clock.monotonic() and (follower.task is None or follower.task.done()):
-                follower.due = self._clock.monotonic() + COMPARE_SECONDS
-                follower.task = self._tasks.spawn(self._turn(region, follower), name=self.name)
+        if self._meta.leads(CONTROL_GROUP):
+            peers = ((region, self._followers.setdefault(region.number, _Follower())) for region in federation.peers())
+            start_rounds(peers, self._turn, self._tasks, name=self.name, due_by=self._clock.monotonic())
         return Progress.IDLE
 
     async def is_equal(self, region: Region, *, deadline: float) -> bool:
@@ -87,6 +82,7 @@ class AccountSender:
         return own.digest == (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest
 
     async def _turn(self, region: Region, follower: _Follower) -> None:
+        follower.due = self._clock.monotonic() + COMPARE_SECONDS
         try:
             if not follower.cursors:
                 await self._compare(region, follower)
@@ -96,11 +92,11 @@ class AccountSender:
         except InvariantViolation:
             raise
         except DwError as error:
-            if not follower.failing:
+            if not follower.pause_seconds:
                 _log.info("accounts wait", region=region.name, error=str(error))
-            follower.due, follower.failing = self._clock.monotonic() + RETRY_SECONDS, True
+            follower.back_off(self._clock.monotonic(), RETRY_SECONDS, RETRY_SECONDS)
         else:
-            follower.failing = False
+            follower.pause_seconds = 0.0
             self._wake()
 
     async def _send(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
