@@ -25,6 +25,7 @@ from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink
 from dwd.features.audit.siem.outbox import Outbox
 from dwd.features.audit.siem.store import SinkStore
 from dwd.meta.records import Kept
+from dwd.runtime.delivery import Destination, start_rounds
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
@@ -58,18 +59,15 @@ _log = structlog.get_logger("dwd.siem")
 
 
 @dataclass(slots=True, kw_only=True)
-class _Route:
+class _Route(Destination):
     """The local state of a sink. `cursor` may be ahead of the stored one."""
 
     kept: Kept[Sink]
     cursor: Cursor
-    task: asyncio.Task[None] | None = None
     batch: int = BATCH_RECORDS
     read: Sequence[Record] = field(default=(), repr=False)
     """The records read last. An archived segment is read once, and sent in many batches."""
     waiting_since_ms: int = 0
-    back_off_seconds: float = 0.0
-    due: float = -math.inf
     saved: float = -math.inf
 
 
@@ -89,14 +87,12 @@ class SiemExporter:
         known = {kept.name: kept for kept in self._store.known()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):
             if name not in known or not _is_same(known[name].value, route.kept.value):
-                if route.task is not None:
-                    route.task.cancel()
-                del self._routes[name]
-        for name, kept in known.items():
-            route = self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor))
-            if route.task is None or route.task.done():
-                route.kept = kept
-                route.task = self._tasks.spawn(self._round(route), name=name)
+                self._routes.pop(name).cancel()
+        routes = (
+            (kept, self._routes.setdefault(name, _Route(kept=kept, cursor=kept.value.cursor)))
+            for name, kept in known.items()
+        )
+        start_rounds(routes, self._round, self._tasks, name=self.name)
         return Progress.IDLE
 
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
@@ -109,8 +105,8 @@ class SiemExporter:
         for name, since_ms in since.items():
             yield max(0, now_ms - (since_ms or now_ms)) / 1000, {"sink": name}
 
-    async def _round(self, route: _Route) -> None:
-        began = self._clock.monotonic()
+    async def _round(self, kept: Kept[Sink], route: _Route) -> None:
+        route.kept, began = kept, self._clock.monotonic()
         try:
             while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
                 if not await self._step(route):
@@ -136,7 +132,7 @@ class SiemExporter:
             receipt, form = await self._send(sink, secret, [shortened(wanted[0])]), "shortened"
         _EVENTS.add(receipt.taken, sink=sink.name, form=form)
         if not receipt.failure:
-            last, route.back_off_seconds = records[-1], 0.0
+            last, route.pause_seconds = records[-1], 0.0
             route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))
             route.batch = min(BATCH_RECORDS, 2 * route.batch)
             return True
@@ -164,8 +160,7 @@ class SiemExporter:
         since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
         route.cursor = replace(route.cursor, failure=failure, failing_since_ms=since_ms)
         route.waiting_since_ms = route.waiting_since_ms or since_ms
-        route.back_off_seconds = min(BACK_OFF_SECONDS_MAX, 2 * route.back_off_seconds or 1.0)
-        route.due = self._clock.monotonic() + route.back_off_seconds
+        route.back_off(self._clock.monotonic(), 1.0, BACK_OFF_SECONDS_MAX)
 
 
 def _is_same(one: Sink, other: Sink) -> bool:
