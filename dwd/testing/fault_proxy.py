@@ -10,15 +10,16 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing
+from functools import partial
 
 import structlog
 
 from dwd.base.ids import NodeId
 from dwd.net.rpc.channels import Directory
 from dwd.runtime.tasks import Tasks
+from dwd.runtime.tcp_proxy import Shaper, forward
 
-CHUNK_BYTES = 256 * 1024
 POLL_SECONDS = 0.02
 """How soon a cut that ended is noticed."""
 
@@ -74,36 +75,17 @@ class FaultProxy:
                 _ = self._tasks.spawn(self._pass_on(accepted, target, port), name=f"with-{target:x}")
 
     async def _pass_on(self, accepted: socket.socket, target: NodeId, port: int) -> None:
-        """Forwards one connection until both directions end or one fails."""
-        near_reader, near = await asyncio.open_connection(sock=accepted)
-        far: asyncio.StreamWriter | None = None
-        try:
+        reader, writer = await asyncio.open_connection(sock=accepted)
+        with closing(writer):
             host, _, grpc_port = self._directory.address(target).rpartition(":")
-            far_reader, far = await asyncio.open_connection(host.strip("[]"), port or int(grpc_port))
-            async with asyncio.TaskGroup() as both:
-                _ = both.create_task(self._pump(near_reader, far, (self._own, target)))
-                _ = both.create_task(self._pump(far_reader, near, (target, self._own)))
-        except (OSError, ExceptionGroup) as error:
-            _log.debug("a relayed connection ended", peer=target, error=repr(error))
-        finally:
-            for writer in (near, far):
-                if writer is not None:
-                    writer.close()
+            out, back = partial(self._hold, (self._own, target)), partial(self._hold, (target, self._own))
+            await forward(reader, writer, (host.strip("[]"), port or int(grpc_port)), (Shaper(), out), (Shaper(), back))
 
-    async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, link: Link) -> None:
-        """Raises ConnectionError once the source has ended, so that the other direction ends too."""
-        while True:
-            piece = await reader.read(CHUNK_BYTES)
-            delay = self._delay_seconds(*link)
-            if delay > 0:
-                await asyncio.sleep(delay)
-            while self._is_cut(*link):  # noqa: ASYNC110 - rules come from a file, nothing announces them
-                await asyncio.sleep(POLL_SECONDS)
-            if not piece:
-                raise ConnectionResetError("the connection was closed")
-            writer.write(piece)
-            with suppress(ConnectionError):
-                await writer.drain()
+    async def _hold(self, link: Link) -> None:
+        if (delay := self._delay_seconds(*link)) > 0:
+            await asyncio.sleep(delay)
+        while self._is_cut(*link):  # noqa: ASYNC110 - rules come from a file, nothing announces them
+            await asyncio.sleep(POLL_SECONDS)
 
 
 def _failed(name: str, error: BaseException) -> None:

@@ -1,0 +1,81 @@
+"""Forwards a TCP connection, and delays, slows or holds back its bytes. Tests and `dwctl dev` inject faults with it.
+
+Invariants: bytes arrive in order or the connection ends; a connection holds a bounded number of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from dataclasses import dataclass
+
+PIECE_BYTES_MAX = 256 * 1024
+PIECES_PER_SECOND = 50
+"""A link with a rate carries pieces so small that this many pass in a second."""
+Pieces = asyncio.Queue[tuple[float, bytes]]
+Hold = Callable[[], Awaitable[None]]
+"""Is awaited before each piece is written, and before the end is passed on. An OSError ends the connection."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Shaper:
+    """The delay and rate of one direction of a link. All its connections share the rate, and 0 is no limit."""
+
+    delay_seconds: float = 0.0
+    bytes_per_second: int = 0
+    read_ahead: int = 0
+    """So many pieces of a connection may wait behind the one that is being written."""
+    carried_bytes: int = 0
+    free_at: float = 0.0
+
+    async def take(self, reader: asyncio.StreamReader, pieces: Pieces) -> None:
+        """Reads at the rate, and notes when each piece is due. An empty one is the last."""
+        loop = asyncio.get_running_loop()
+        while data := await reader.read(PIECE_BYTES_MAX):
+            while data:
+                rate = self.bytes_per_second
+                size = rate // PIECES_PER_SECOND + 1 if rate else len(data)
+                piece, data = data[:size], data[size:]
+                if rate:
+                    self.free_at = max(self.free_at, loop.time()) + len(piece) / rate
+                    await asyncio.sleep(self.free_at - loop.time())
+                await pieces.put((loop.time() + self.delay_seconds, piece))
+                if not self.read_ahead:
+                    await pieces.join()
+        await pieces.put((0.0, b""))
+
+    async def deliver(self, pieces: Pieces, writer: asyncio.StreamWriter, hold: Hold) -> None:
+        """Writes each piece when it is due. Raises EOFError after the last."""
+        loop = asyncio.get_running_loop()
+        while True:
+            due, piece = await pieces.get()
+            if due > loop.time():
+                await asyncio.sleep(due - loop.time())
+            await hold()
+            if not piece:
+                raise EOFError
+            writer.write(piece)
+            self.carried_bytes += len(piece)
+            await writer.drain()
+            pieces.task_done()
+
+
+async def forward(
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    address: tuple[str, int],
+    out: tuple[Shaper, Hold],
+    back: tuple[Shaper, Hold],
+) -> None:
+    """Joins an accepted connection to `address` until either end hangs up. The caller then closes `writer`."""
+    try:
+        far_reader, far_writer = await asyncio.open_connection(*address, limit=PIECE_BYTES_MAX)
+        with closing(far_writer):
+            async with asyncio.TaskGroup() as tasks:
+                for (shaper, hold), source, sink in ((out, reader, far_writer), (back, far_reader, writer)):
+                    pieces: Pieces = asyncio.Queue(shaper.read_ahead)
+                    tasks.create_task(shaper.take(source, pieces))
+                    tasks.create_task(shaper.deliver(pieces, sink, hold))
+    except* (OSError, EOFError):
+        pass  # the other end learns it from its connection, which closes
