@@ -101,7 +101,6 @@ class LatencyStatus:
     breaker: BreakerState
     sluggish: bool
     inflight: int
-    read_seconds: float
 
 
 class Latencies:
@@ -189,12 +188,7 @@ class Latencies:
 
     def standing(self, device: DeviceId) -> LatencyStatus:
         record = self._records.get(device) or _Record()
-        return LatencyStatus(
-            breaker=record.breaker.state,
-            sluggish=self.sluggish(device),
-            inflight=record.inflight,
-            read_seconds=record.seconds,
-        )
+        return LatencyStatus(breaker=record.breaker.state, sluggish=self.sluggish(device), inflight=record.inflight)
 
     def write_slow_seconds(self, device: DeviceId) -> float:
         """After this a write is called slow: its p99 times four, within bounds."""

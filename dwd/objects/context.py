@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
@@ -54,7 +53,6 @@ from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, Replicatio
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.turns import in_turns
 
-C = TypeVar("C", bound=KeyedCommand)
 BUCKET_LOOKS_MAX = 3
 ROWS_A_PIECE = 32
 """Of a listing. To read the headers of so many takes a few milliseconds where each has hundreds."""

@@ -77,7 +77,7 @@ class Service:
             if how == ANSWER:
                 stream.answer(call, [b"\0", bytes(size)])
             elif how == HOLD:
-                stream.answer_from(call, self.gate, lambda _, size=size: [b"\0", bytes(size)])
+                self.gate.add_done_callback(lambda _, call=call, size=size: stream.answer(call, [b"\0", bytes(size)]))
             elif how == RAISE:
                 stream.carry_out(call, self._raise)
 

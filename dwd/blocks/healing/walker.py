@@ -82,7 +82,6 @@ class _Done:
 
     walk: _Walk
     until: float
-    took_seconds: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -341,7 +340,7 @@ class Walker:
         now = self._clock.monotonic()
         took = now - walk.began
         until = now + min(REFRESH_SECONDS, REST_SHARE * took)
-        self._finished[group] = _Done(walk=walk, until=until, took_seconds=took)
+        self._finished[group] = _Done(walk=walk, until=until)
         self._presence.asked(group, walk.asking)
         if walk.full:
             lost = {v.device for v in self._topology.devices().values() if v.health is DeviceHealth.LOST}

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from typing import Protocol
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.ids import NodeId
 from dwd.cluster.failover.history import READ_SECONDS, History
 from dwd.cluster.failover.leader_handover import LeaderHandover
-from dwd.cluster.failover.ports import Traffic
 from dwd.cluster.survival.assessor import Assessor
 from dwd.meta.core.absences import Absence, AbsenceKind, absences, check_reason
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -16,6 +17,12 @@ from dwd.meta.jobs.kinds import RunningJob
 
 CHECK = "check again"
 """The first step of every kind: between the plan and the lease anything may have happened."""
+
+
+class Traffic(Protocol):
+    async def requests_left(self, node: NodeId) -> int | None:
+        """Returns the clients' requests in progress there, or None while it takes new ones. Raises what calls raise."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, WrongShard
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
@@ -20,6 +20,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core import membership
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.commands import SHARD_BUSY, BeginResharding
+from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
@@ -187,17 +188,12 @@ def _resharding_of(job: RunningJob, topology: Topology) -> Resharding | None:
 
 def _away(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
     rows = {node: topology.node(node) for node in voters}
-    return [_name(topology, node) for node, row in rows.items() if row is None or row.liveness is not Liveness.UP]
+    return [node_name(topology, node) for node, row in rows.items() if row is None or row.liveness is not Liveness.UP]
 
 
 def _waiting_for(topology: Topology, voters: Sequence[NodeId], done: Sequence[NodeId], what: str) -> str:
-    names = sorted(_name(topology, node) for node in voters if node not in done)
+    names = sorted(node_name(topology, node) for node in voters if node not in done)
     return f"{', '.join(names)} still {'has' if len(names) == 1 else 'have'} to {what}" if names else ""
-
-
-def _name(topology: Topology, node: NodeId) -> str:
-    row = topology.node(node)
-    return hex_id(node) if row is None else row.name
 
 
 def _busy(group: GroupId, what: str) -> Conflict:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, LiteralString, Protocol
 
 from dwd.base.errors import Conflict
-from dwd.base.ids import LogIndex, Stamp
+from dwd.base.ids import CONTROL_GROUP, LogIndex, Stamp
 from dwd.base.notifications import RequestOrigin
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
@@ -69,6 +69,11 @@ class At:
 def has_table(reader: Reader, name: str) -> bool:
     """For upgrades, which both kinds of groups pass: each makes the tables of its own kind alone."""
     return reader.row("SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?", (name,)) is not None
+
+
+def is_control(reader: Reader) -> bool:
+    row = reader.row("SELECT group_id FROM position")
+    return row is not None and row[0] == CONTROL_GROUP
 
 
 def has_version(reader: Reader, version: int) -> bool:

@@ -16,6 +16,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, hex_id
+from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.divergence import DivergedReplica, MemberReport, StateComparison, StateReport, compare_states
 from dwd.meta.state_check import StateChecker, StateCheckPeers
@@ -29,7 +30,6 @@ CHECKPOINT_ENTRIES = 10_000
 CHECKPOINT_SECONDS = 600.0
 """A group in which anything happened is compared so often at least."""
 ASK_SECONDS = 2.0
-PROPOSE_SECONDS = 10.0
 TRANSFER_SECONDS = 3.0
 DISPUTE_SECONDS = 60.0
 """Between two looks at what nobody can tell."""
@@ -139,7 +139,7 @@ class CheckpointWorker:
             newest = status.state_hash.index if status.state_hash is not None else 0
             watch = self._watched[group] = _Watch(term=status.term, at=now, index=newest)
         if not watch.open and self._due(watch, status, now):
-            receipt = await self._client.checkpoint(group, deadline=now + PROPOSE_SECONDS)
+            receipt = await self._client.checkpoint(group, deadline=now + CALL_SECONDS)
             CHECKPOINTS.add(1, group=group)
             watch.index, watch.at, watch.open = receipt.index, now, True
         if watch.open:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, stamp_of
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned, TrimTombstones
@@ -16,7 +17,6 @@ from dwd.meta.core.shard.resharding.commands import GetShardStanding, TrimShard
 from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
 
-PROPOSE_SECONDS = 10.0
 DRAIN_ROWS = 500
 """One command's worth: a few milliseconds of the group's thread."""
 TRIM_ROWS = 200
@@ -64,7 +64,7 @@ class UpkeepWorker:
         """A shard trims only at its beginning, and only where it is the child of a split."""
         if group in self._trimmed or not self._client.view.topology().shard_map.last_group:
             return False
-        deadline = self._clock.monotonic() + PROPOSE_SECONDS
+        deadline = self._clock.monotonic() + CALL_SECONDS
         if (await self._client.read_group(group, GetShardStanding(), deadline=deadline)).trimming:
             await self._client.shard(group, TrimShard(limit=TRIM_ROWS), deadline=deadline)
             return True
@@ -75,7 +75,7 @@ class UpkeepWorker:
         now, position = self._clock.monotonic(), self._client.position(group)
         if self._drained.holds(group, position, now):
             return False
-        deadline = now + PROPOSE_SECONDS
+        deadline = now + CALL_SECONDS
         counts = await self._client.read_group(group, GetCounts(), deadline=deadline)
         if not counts.drains_waiting:
             self._drained.note(group, position)
@@ -96,7 +96,7 @@ class UpkeepWorker:
         trim = TrimTombstones(
             before=stamp_of(max(0, unix_ms - int(options.tombstone_hours * 3_600_000))), limit=DRAIN_ROWS
         )
-        deadline = now + PROPOSE_SECONDS
+        deadline = now + CALL_SECONDS
         expired = await self._client.shard(group, expire, deadline=deadline)
         trimmed = await self._client.shard(group, trim, deadline=deadline)
         if expired.more or trimmed.more:

@@ -16,6 +16,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OrWord, Whole
 from dwd.meta.client import MetaClient
@@ -32,7 +33,6 @@ VERSION_MAX = Setting(
     affects="The active version does not rise past this one. An upgrade that would pass it cannot be finalised.",
     portable=False,
 )
-PROPOSE_SECONDS = 10.0
 
 _log = structlog.get_logger("dwd.meta")
 
@@ -78,7 +78,7 @@ class VersionWorker:
 
     async def _raise(self, group: GroupId) -> bool:
         version, by = self._client.version(group) + 1, ""
-        deadline = self._clock.monotonic() + PROPOSE_SECONDS
+        deadline = self._clock.monotonic() + CALL_SECONDS
         if version > AUTOMATIC:  # a rollback lowers control first, and the copy here may not know that yet
             if self._finalizing():
                 return False

@@ -26,7 +26,6 @@ from dwd.net.pki.credentials import (
     CURVE,
     Credential,
     certificate_pem,
-    check_pair,
     load_private_key,
     new_private_key,
     private_key_pem,
@@ -164,12 +163,6 @@ def create_authority(cluster_id: ClusterId, *, clock: Clock, days: int = AUTHORI
         .sign(key, hashes.SHA256())
     )
     return Authority(cluster_id=cluster_id, certificate=certificate_pem(certificate), key=private_key_pem(key))
-
-
-def load_authority(cluster_id: ClusterId, certificate: bytes, key: bytes) -> Authority:
-    """An authority from what was kept of it. Raises Corrupt when key and certificate do not belong together."""
-    check_pair(certificate, key)
-    return Authority(cluster_id=check_cluster_id(cluster_id), certificate=certificate, key=key)
 
 
 def _requested_key(request: bytes) -> ec.EllipticCurvePublicKey:

@@ -71,7 +71,6 @@ class _Sending:
 
     token: int
     bytes_total: int
-    seen_at: float
     bytes_done: int = 0
     bytes_reused: int = 0
 
@@ -154,10 +153,10 @@ class Copies:
             del self._sendings[key]
 
     def _note_sending(self, request: SnapshotRequest, copy: Copy) -> _Sending:
-        key, now = (request.group, request.target), self._clock.monotonic()
+        key = (request.group, request.target)
         known = self._sendings.get(key)
         if known is None or known.token != copy.token or request.offset < known.bytes_done:
-            known = self._sendings[key] = _Sending(token=copy.token, bytes_total=copy.bytes_total, seen_at=now)
+            known = self._sendings[key] = _Sending(token=copy.token, bytes_total=copy.bytes_total)
         return known
 
     def _advance(self, sending: _Sending, done: int, moved: int) -> None:

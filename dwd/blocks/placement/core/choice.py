@@ -146,7 +146,7 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
             nodes=domains.nodes,
         )
     written = chosen.meanwhile or chosen.profile
-    if not _keeps(policy.goal, written, domains):
+    if not profile_keeps(policy.goal, written, domains):
         raise InvalidArgument(
             "blocks.against_goal",
             f"{written.name} does not survive the loss of a {policy.goal} on {domains}, which is the bucket's goal",
@@ -228,7 +228,7 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
         for domains_min, name in LADDERS[wanted]
         if max(at_hand, 1) >= domains_min and (tier is Tier.HYPERSCALE or name not in WIDE)
     ]
-    keeping = [row for row in rows if _keeps(policy.goal, row, domains)]
+    keeping = [row for row in rows if profile_keeps(policy.goal, row, domains)]
     if policy.goal is not Goal.NONE:
         reasons.append(
             f"its goal is to survive the loss of a {policy.goal}{'' if keeping else '; no profile does here'}"
@@ -261,7 +261,7 @@ def _thriftiest(
         row
         for row in rows
         if row.parity == profile.parity
-        and _keeps(goal, row, domains)
+        and profile_keeps(goal, row, domains)
         and survived(domains, data=row.data, parity=row.parity).zones >= zones
     )
     found = min(as_good, key=lambda row: row.overhead, default=profile)
@@ -270,7 +270,7 @@ def _thriftiest(
     return found, (*reasons, f"{found.scheme} survives as much as {profile.scheme} and takes less room")
 
 
-def _keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
+def profile_keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
     return keeps(goal, domains, data=profile.data, parity=profile.parity)
 
 

@@ -249,7 +249,8 @@ def _lines(
 ) -> Iterator[str]:
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
     verb = "is given up" if dead else "is emptied"
-    yield f"{node.name} ({_place(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {counted(len(changes), 'group', commas=True)}"
+    groups = counted(len(changes), "group", commas=True)
+    yield f"{node.name} ({_place(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
     if successor is not None:
         yield f"{successor.name} ({_place(successor)}) takes its place"
     voting = [change for change in changes if change.votes]

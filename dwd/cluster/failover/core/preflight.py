@@ -18,9 +18,9 @@ from dataclasses import dataclass
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.base.units import counted, first_few, format_bytes
-from dwd.blocks.placement.core.choice import shortfall, stand_ins
+from dwd.blocks.placement.core.choice import profile_keeps, shortfall, stand_ins
 from dwd.blocks.placement.core.domains import Domains, keeps
-from dwd.blocks.placement.core.profiles import Kind, Profile
+from dwd.blocks.placement.core.profiles import Kind
 from dwd.blocks.placement.policies import choice_on, device_domains
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.decommission.core.quorum import listed
@@ -95,7 +95,7 @@ def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: 
         wanted = choice_on(policy, picture.layout, picture.topology).profile
         goal = Goal.NONE if policy.allow_fallback else policy.goal
         ways = (wanted, *stand_ins(wanted))
-        whole = next((way for way in ways if not shortfall(way, domains) and _keeps(goal, way, domains)), None)
+        whole = next((way for way in ways if not shortfall(way, domains) and profile_keeps(goal, way, domains)), None)
         if whole is not None:
             yield (
                 f"{wanted.scheme} is written {'as it is' if whole is wanted else f'as {whole.scheme} meanwhile'}",
@@ -109,10 +109,6 @@ def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: 
             yield f"{wanted.scheme} is written in fewer copies meanwhile", True
         else:
             yield f"bucket {bucket} could not be written on what has room: {domains}", False
-
-
-def _keeps(goal: Goal, profile: Profile, domains: Domains) -> bool:
-    return keeps(goal, domains, data=profile.data, parity=profile.parity)
 
 
 def _estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:

@@ -10,14 +10,14 @@ import json
 from typing import assert_never
 
 from dwd.base.errors import AlreadyExists, Busy, InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.meta.core.control.commands import ApiTokenCommand, CreateApiToken, RevokeApiToken
 from dwd.meta.core.control.queries import ApiTokenAnswer, ApiTokensAnswer, ListApiTokens
 from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope
 from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At, Reader, Row, Tx, has_version
+from dwd.meta.core.tx import At, Reader, Row, Tx, has_version, is_control
 
 VERSION = 6
 """The version of control from which on it has API tokens."""
@@ -46,8 +46,7 @@ _COLUMNS = "token, name, role, user, scopes, digest, expires_unix_ms, standing, 
 
 def upgrade(tx: Tx) -> None:
     """Make the table. Shards have none."""
-    group = tx.row("SELECT group_id FROM position")
-    if group is not None and group[0] == CONTROL_GROUP:
+    if is_control(tx):
         tx.run(_TABLE)
         tx.run("CREATE INDEX api_tokens_by_user ON api_tokens (user)")
 

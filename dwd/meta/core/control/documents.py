@@ -10,13 +10,13 @@ Version 5 of control. Control keeps the bytes and does not read them, but for th
 from __future__ import annotations
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP, Stamp
+from dwd.base.ids import Stamp
 from dwd.meta.core.control.commands import DocumentCommand
 from dwd.meta.core.control.queries import BucketDocument, BucketDocumentsAnswer
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.control.state import Control, Part, check_name
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At, Reader, Tx, has_version
+from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 5
 """The version of control from which on buckets have documents."""
@@ -44,8 +44,7 @@ CREATE TABLE bucket_documents (
 
 def upgrade(tx: Tx) -> None:
     """Make the table; shards have none."""
-    group = tx.row("SELECT group_id FROM position")
-    if group is not None and group[0] == CONTROL_GROUP:
+    if is_control(tx):
         tx.run(_TABLE)
 
 

@@ -13,13 +13,13 @@ from __future__ import annotations
 from typing import assert_never
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.ids import Stamp, stamp_ms
 from dwd.meta.core.control.commands import AddOperator, OperatorCommand, RenewOperator, RevokeOperator
 from dwd.meta.core.control.queries import OperatorsAnswer
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At, Reader, Tx, has_version
+from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 4
 """The version of control from which on it has operators."""
@@ -46,8 +46,7 @@ _COLUMNS = "name, role, key, expires_unix_ms, standing, created, changed, added_
 
 def upgrade(tx: Tx) -> None:
     """Make the table, with the founding operator in it. Shards have none."""
-    group = tx.row("SELECT group_id FROM position")
-    if group is None or group[0] != CONTROL_GROUP:
+    if not is_control(tx):
         return
     tx.run(_TABLE)
     founded = tx.row("SELECT created FROM cluster")

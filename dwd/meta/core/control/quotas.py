@@ -8,13 +8,12 @@ They go with their bucket or user. A quota over all regions is a note in the acc
 from __future__ import annotations
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version
+from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version, is_control
 
 VERSION = 8
 """The version of control from which on there are quotas."""
@@ -23,8 +22,7 @@ _TABLES = {Holder.BUCKET: "buckets", Holder.USER: "users"}
 
 def upgrade(tx: Tx) -> None:
     """Make the table; shards have none."""
-    group = tx.row("SELECT group_id FROM position")
-    if group is not None and group[0] == CONTROL_GROUP:
+    if is_control(tx):
         tx.run(
             "CREATE TABLE quotas (holder INTEGER NOT NULL, name TEXT NOT NULL, bytes INTEGER NOT NULL,"
             " objects INTEGER NOT NULL, PRIMARY KEY (holder, name)) STRICT, WITHOUT ROWID"

@@ -11,7 +11,7 @@ import re
 from typing import assert_never
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
+from dwd.base.ids import JobId, Stamp, job_name
 from dwd.meta.core.control.commands import RemoteCommand, RemoveRemote, SetRemote
 from dwd.meta.core.control.job_rows import OVER, decode_arguments
 from dwd.meta.core.control.keyring_version import require_present
@@ -19,7 +19,7 @@ from dwd.meta.core.control.queries import RemotesAnswer
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.meta.core.control.state import Control, Part, check_text
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At, Reader, Tx, has_version
+from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
 VERSION = 7
 """The version of control from which on it knows remotes."""
@@ -48,8 +48,7 @@ CREATE TABLE remotes (
 
 def upgrade(tx: Tx) -> None:
     """Make the table; shards have none."""
-    group = tx.row("SELECT group_id FROM position")
-    if group is not None and group[0] == CONTROL_GROUP:
+    if is_control(tx):
         tx.run(_TABLE)
 
 

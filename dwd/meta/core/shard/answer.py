@@ -11,12 +11,12 @@ from dwd.meta.core.shard import (
     commands,
     completed,
     cursors,
+    fences,
     holdings,
     queries,
     read_aging,
     read_blocks,
     read_changes,
-    read_fences,
     read_objects,
     read_uploads,
     read_versions,
@@ -167,7 +167,7 @@ def _answer_workers(reader: Reader, query: Query[object]) -> object:  # noqa: C9
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():
-            return read_fences.fences(reader)
+            return fences.fences(reader)
         case _ if isinstance(query, OutboxQuery):
             return read_outbox.answer(reader, query)
         case _ if isinstance(query, ReshardingQuery):

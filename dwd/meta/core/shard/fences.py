@@ -8,11 +8,13 @@ fence forgotten. At most FENCES_MAX rows: past it the sweep must come first.
 from __future__ import annotations
 
 from dwd.base.errors import Busy
+from dwd.base.ids import JobId
 from dwd.meta.core.fencing import Fence, fenced
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import SweepFences
+from dwd.meta.core.shard.queries import FencesAnswer
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, Reader
 
 FENCES_MAX = 10_000
 OVER = 1 << 62
@@ -60,3 +62,9 @@ def sweep_fences(shard: Shard, command: SweepFences, at: At) -> Receipt:
 def floor(shard: Shard) -> int:
     found: int = (shard.tx.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,))[0]
     return found
+
+
+def fences(reader: Reader) -> FencesAnswer:
+    floor = reader.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,)
+    rows = reader.rows("SELECT job, epoch FROM fences WHERE epoch < ? ORDER BY job", (OVER,))
+    return FencesAnswer(floor=JobId(floor[0]), fences=tuple(Fence(job=JobId(job), epoch=epoch) for job, epoch in rows))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from dwd.base.blocks import BundleMember, Handoff, StoredBlock
-from dwd.base.ids import BlockId, LayoutEpoch, LogIndex, Stamp
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.ids import LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
 
@@ -177,20 +177,3 @@ class ShardCounts:
     gc_waiting: int
     drains_waiting: int
     epochs: tuple[EpochUse, ...] = field(default=())
-
-
-__all__ = [
-    "BlockId",
-    "Change",
-    "EpochUse",
-    "GcRow",
-    "Handoff",
-    "ObjectRow",
-    "OwnedBlock",
-    "PartRow",
-    "PlacedBlock",
-    "ShardCounts",
-    "StoredBlock",
-    "UploadRow",
-    "Usage",
-]

@@ -59,7 +59,6 @@ class OneWaySender(Generic[P, Message]):
         self._connect, self._join = connect, join
         self._moved, self._broken, self._pause = moved, broken, pause
         self._limits = limits or SenderLimits()
-        self._loop = asyncio.get_running_loop()
         self._outbox: Outbox[P] = Outbox(entries_max=self._limits.queued_max, bytes_max=self._limits.queued_bytes_max)
         self._urged = False
         self._wake = asyncio.Event()

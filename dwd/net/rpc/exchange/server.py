@@ -17,7 +17,6 @@ from dwd.runtime.tasks import Tasks
 
 R = TypeVar("R")
 A = TypeVar("A")
-F = TypeVar("F")
 R_contra = TypeVar("R_contra", contravariant=True)
 
 STALL_SECONDS = 30.0
@@ -44,7 +43,7 @@ class Rules(Protocol[R_contra, A]):
 
 class ServerStream(Generic[R, A, Message]):
     """Serves one stream. `handler(calls, stream)` receives the requests that may start, in order. It answers each once,
-    now or later, by `answer`, `fail`, `answer_from` or `carry_out`. If it returns an awaitable, reading waits for that,
+    now or later, by `answer`, `fail` or `carry_out`. If it returns an awaitable, reading waits for that,
     which gives back-pressure. `pause` returns the seconds for which responses are batched after a message.
     """
 
@@ -102,23 +101,6 @@ class ServerStream(Generic[R, A, Message]):
     def fail(self, call: Call[R], error: Exception) -> None:
         """Answer with a refusal."""
         self.answer(call, self._rules.refusal(call.request, error))
-
-    def answer_from(self, call: Call[R], result: asyncio.Future[F], made: Callable[[F], A]) -> None:
-        """Answer with what `made` makes of a future's result, once it has one, or refuse with its error."""
-
-        def done(future: asyncio.Future[F]) -> None:
-            if future.cancelled():
-                self.fail(call, Unavailable("exchange.cancelled", "the request was cut off"))
-                return
-            error = future.exception()
-            if error is None:
-                self.answer(call, made(future.result()))
-            elif isinstance(error, Exception):
-                self.fail(call, error)
-            else:
-                self._end(Unavailable("exchange.stopping", "the node is stopping"))
-
-        result.add_done_callback(done)
 
     def carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
         """Answer with what `work` returns, called in a task of its own, or refuse with its error."""

@@ -89,7 +89,7 @@ class Doubler:
                 case 1:
                     stream.carry_out(call, partial(self._later, call))
                 case 2:
-                    stream.answer_from(call, self._future(), lambda _, call=call: [call.request, call.request])
+                    asyncio.get_running_loop().call_soon(stream.answer, call, [call.request, call.request])
                 case _:
                     stream.carry_out(call, self._fail)
 
@@ -100,12 +100,6 @@ class Doubler:
 
     async def _fail(self) -> Pieces:
         raise ValueError("as it happens")
-
-    def _future(self) -> asyncio.Future[None]:
-        loop = asyncio.get_running_loop()
-        future = loop.create_future()
-        loop.call_soon(future.set_result, None)
-        return future
 
 
 def survive(seed: int) -> None:

@@ -12,8 +12,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from dwd.base.errors import Corrupt, InvalidArgument, Unauthenticated
 from dwd.base.ids import NodeId
-from dwd.net.pki.authority import Authority, create_authority, load_authority
-from dwd.net.pki.credentials import request_certificate
+from dwd.net.pki.authority import Authority, create_authority
+from dwd.net.pki.credentials import check_pair, request_certificate
 from dwd.net.pki.peers import load_certificate, parse_identity
 
 CLUSTER = "c1" * 16
@@ -121,15 +121,10 @@ def test_signing_is_refused_when_the_authority_has_expired(clock) -> None:
         short.issue_operator("ann", clock=clock)
 
 
-def test_authority_signs_again_when_loaded_from_what_was_kept(authority, clock) -> None:
-    kept = load_authority(authority.cluster_id, authority.certificate, authority.key)
-    assert kept == authority
-
-
 def test_authority_is_refused_when_key_and_certificate_differ(authority, clock) -> None:
     other: Authority = create_authority("c1" * 16, clock=clock)
     with pytest.raises(Corrupt):
-        load_authority(authority.cluster_id, authority.certificate, other.key)
+        check_pair(authority.certificate, other.key)
 
 
 def test_keys_stay_hidden_when_printed(authority, clock) -> None:
