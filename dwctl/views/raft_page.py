@@ -31,13 +31,13 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
     groups = found.groups
     led = sum(1 for g in groups if g.leader)
     parts = [f"{counted(len(groups), 'group')}, {led} with a leader"]
-    counted = {
+    troubles = {
         "between two configurations": sum(1 for g in groups if g.joint),
         "asleep": sum(1 for g in groups if g.hibernating),
         "pinned by an operator": sum(1 for g in groups if g.membership == "pinned"),
         "snapshots on their way": sum(1 for g in groups for _ in transfers(g)),
     }
-    parts += [f"{count} {what}" for what, count in counted.items() if count]
+    parts += [f"{count} {what}" for what, count in troubles.items() if count]
     if found.recovery_epoch:
         parts.append(f"recovery epoch {epoch_name(found.recovery_epoch)}")
     return ", ".join(parts)
