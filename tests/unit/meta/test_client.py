@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, InvariantViolation, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import CreateBucket
@@ -177,3 +177,12 @@ async def test_groups_grow_to_their_voters_when_nodes_join(tmp_path: Path) -> No
                 await asyncio.sleep(0.01)
         await until(lambda: (nodes[NodeId(4)].client.view.topology_or_none() or 0) and nodes[NodeId(4)].client.shards())
         await nodes[NodeId(4)].client.keyed(put("k"), deadline=soon())
+
+
+async def test_query_of_a_shard_is_refused_when_it_names_neither_key_nor_group(tmp_path: Path) -> None:
+    class Elsewhere(GetCounts):
+        """The module in which a query is declared does not matter."""
+
+    async with running(tmp_path, 1) as nodes:
+        with pytest.raises(InvariantViolation, match="ask a group"):
+            await nodes[NodeId(1)].client.read(Elsewhere(), deadline=soon())
