@@ -1230,8 +1230,8 @@ s ilike '%ÄR%', s not like '%\%%', starts_with(s, 'my')
 regexp_replace(lower(trim(s)), '[^a-z0-9]+', '-', 'g')
 regexp_replace(s, '^\s+|\s+$', '', 'g')
 substring('https://www.example.org/a?b=' || id from '://(?:www\.)?([^/]+)')
-substring('<a><b>' || s from '<(.*?)>.*') -- refused
-regexp_replace(s, '(.*?)_(.*)', '\2 \1') -- refused
+substring('<a><b>' || s from '<(.*?)>.*')
+regexp_replace(s, '(.*?)_(.*)', '\2 \1')
 regexp_match(k, '(-)?(\d+)(?:\.(\d+))?')
 array_length(string_to_array(s, ' '), 1), cardinality(regexp_split_to_array(s, '\s+'))
 array_to_string(w, ';', '?'), a[array_length(a, 1)]
@@ -1286,11 +1286,11 @@ j::json ->> 'b', (j::json -> 'b')::text, j::json #>> '{b}', json_extract_path_te
 '{"a": [ 1 ]}'::json ->> 'a' -- refused
 substring('abcd' from '(?:a|ab)(?:c|bcd)') -- refused
 regexp_replace('a-cd', '(a-|a)(c|x.|-cd)', '') -- refused
-regexp_replace('x <a> <b>', '\s*<.*?>', '') -- refused
+regexp_replace('x <a> <b>', '\s*<.*?>', '')
 regexp_replace('<a>x<b>', '<.*?>', '', 'g'), regexp_match(s, '^(.*?)_(.*)$')
 regexp_match('GET https://a.jpeg', '(GET|PUT) (http|https)://(\w+)\.(jpe?g|png)')
 select substring('ab' from 'a?(?:ab)?') -- refused
-select j::jsonb, j::jsonb ->> 'a', count(*) from t where id=1 group by 1 -- refused
+select j::jsonb, j::jsonb ->> 'a', count(*) from t where id=1 group by 1
 select j::jsonb->'a' from t where id=1 group by 1 order by j::jsonb->'a'
 select j::jsonb->'a' x from t where id=1 group by x having j::jsonb->'a' is not null
 select jsonb_array_elements(j::jsonb) from t where id=3
@@ -1319,3 +1319,40 @@ select x.id from t x left join t y on x.f*2 > (select avg(f) from t)*y.f order b
 select regexp_replace(s,'(?i)b.*?n','x'), regexp_replace(s,'','x'), regexp_replace(s,'(?i)b|o+','x','g'), regexp_replace(s,'','x','n') from t order by id
 select count(distinct v::jsonb) from (values ('{"a":1,"b":2}'), ('{"b": 2, "a": 1}')) x(v)
 coalesce(j::jsonb -> 'b', '[]')::text
+
+-- Underflow, repeated keys, exponents in JSON and repeated groups
+f * 1e-200::float8 * 1e-200::float8
+1 + f / 1e200::float8 / 1e200::float8
+(f - f) * 2, f / 'inf'::float8, f * 0 + 1, f * 1e-310::float8 > 0
+r * 1e-30::real * 1e-30::real
+exp(-1000 - f)
+power(f / 1000, 1000)
+power(f, 2), exp('-inf'::float8)
+(f * 1e-60::float8)::real
+(k || 'e-999')::float8
+(k || 'e999')::float8
+'1e-999'::float8
+1e-999::float8
+k::real, f::real, (k || 'e2')::double precision, '0e5'::float8, array[k]::float8[]
+select sum(f + (select 1e308::float8)) from t
+select sum((select 1e308::float8)) from t
+select o, sum(f / (select sum(f) from t)), avg((select max(f) from t u where u.id < t.id)) from t group by o order by o
+('{"a":1,"a":' || id || '}')::jsonb -- refused
+('{"a":1,"\u0061":' || id || '}')::json ->> 'a' -- refused
+('[{"b":{"a":1,"a":' || id || '}}]')::jsonb #>> '{0,b,a}' -- refused
+('[1e3,-1.50E+1,1e-05,0.012e2,12.5e-1,0e0,"1e3",' || id || ']')::jsonb::text
+('{"a":' || id || 'e-7}')::jsonb ->> 'a', ('{"a":' || id || 'e2}')::json ->> 'a'
+select j::jsonb -> 'b', j::jsonb -> 'b' ->> 1 from t where id = 1 group by 1
+select j::jsonb ->> 'a', (j::jsonb ->> 'a')::float8 from t group by 1 order by 1
+select substring('ababc' from '(?:a|ab|bc)+') -- refused
+select substring('aaab' from 'a*(?:aab)?') -- refused
+select substring('aaabaab' from 'a*(?:aab)*') -- refused
+select substring(repeat('ab', 12) from '(?:ab)+') -- refused
+select regexp_replace('ab', p, '') from (values ('a?(ab)?')) v(p) -- refused
+select regexp_replace('a_b', p, '') from (values ('.*?_.*')) v(p) -- refused
+regexp_replace(s, '(n|_|\s)+', '-', 'g'), regexp_replace(s, '(?:n|le)+$', '')
+select regexp_substr('to a.b@c.d.org.', '\w+(\.\w+)*@(\w+\.)+\w+'), regexp_substr('1,234.5 m', '\d+(,\d{3})*(\.\d+)?')
+select regexp_substr('at 10.0.12.255:80', '(\d{1,3}\.){3}\d{1,3}')
+regexp_replace(s, $1, '') -- with ["(o.)+n?"]
+regexp_replace(s, '(a|b', '')
+regexp_replace(s, 'a)|b', '')

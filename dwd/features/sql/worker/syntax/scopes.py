@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import children, nodes
-from dwd.features.sql.worker.syntax.expressions import select
+from dwd.features.sql.worker.syntax.expressions import literal_of, select
 from dwd.features.sql.worker.tables.constants import arguments
 
 
@@ -181,3 +181,11 @@ def tables_of(source: Node | None) -> list[Node]:
     if source and source["type"] == "JOIN":
         return tables_of(source["left"]) + tables_of(source["right"])
     return [source] if source else []
+
+
+def group_keys(query: Node) -> list[Node]:
+    """Returns the expressions of GROUP BY, and the columns that it gives by name or number."""
+    keys = query.get("group_expressions", [])
+    named = {literal_of(one, "INTEGER") or fold(name_of(one)) for one in keys}
+    items = enumerate(query.get("select_list", ()), 1)
+    return [*keys, *(item for at, item in items if named & {str(at), fold(name_of(item))})]

@@ -40,10 +40,8 @@ def _mode(context: Context) -> Node | None:
 
 
 def _sum_of_floats(context: Context, _: Node) -> Node:
-    """The check is a second aggregate. PIVOT allows none, and with subqueries each level would repeat the next."""
-    has_subquery = any("subquery" in one for one in nodes(context.node))
-    is_checked = context.place.clause in {"select_list", "having", "modifiers"} and not has_subquery
-    return context.node | {"may_overflow": is_checked}
+    """PIVOT allows no expression around its aggregate."""
+    return context.node | {"may_overflow": context.place.clause in {"select_list", "having", "modifiers"}}
 
 
 def _with_default(context: Context, value: Node, offset: Node, default: Node) -> Node | None:

@@ -83,7 +83,7 @@ def _to_digits(context: Context, value: Node, digits: Node) -> Node:
 
 def _finite(context: Context, *given: Node) -> Node:
     result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
-    check = f"NOT isfinite({result}) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
+    check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN error('a power is out of range or not a real number') ELSE {result} END"
     return as_kind(context.kind(context.node), fill(sql, *(*given, constant(0))[:2]))
 

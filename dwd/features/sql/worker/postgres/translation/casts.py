@@ -32,6 +32,8 @@ _SIGNIFICANT: LiteralString = """CASE
     WHEN abs($1) >= $2::DOUBLE
         THEN '#range: a numeric quotient, average or power has only 15 digits; round to fewer, or cast it to float8'
     WHEN abs($1) < 1e9 THEN printf('%.15g', $1::DOUBLE) ELSE $1::VARCHAR END"""
+_IN_RANGE: LiteralString = """CASE WHEN abs($2) IN (0, 'inf'::FLOAT) AND regexp_matches($1::VARCHAR, '^[^eE]*[1-9]')
+    THEN '#range: a float is out of range'::FLOAT ELSE $3 END"""
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
 
@@ -55,8 +57,8 @@ def _by_spelling(context: Context, node: Node) -> Node | None:
         return _to_text(context, child, modifier or int(is_padded and name != "bpchar"), is_padded=is_padded)
     if name in {"decimal", "numeric"}:
         return _to_numeric(context, node)
-    if word == "float":
-        return cast(child, "DOUBLE" if (modifier or 53) > 24 else "FLOAT")
+    if word in {"float", "float4", "float8", "real", "double"}:
+        return _to_float(context, child, "FLOAT" if word in {"float4", "real"} or (modifier or 53) <= 24 else "DOUBLE")
     if modifier is not None and word in {"time", "timestamp", "timestamptz"} and modifier <= 6:
         zone = "TZ" if "with" in spelling.lower().split() else ""
         value = cast(child, word.upper() + zone)
@@ -89,6 +91,16 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
     if name in _INTEGERS and context.kind(child) == "numeric" and function_name(child) != "trunc":
         return node | {"child": call("round", cast(significant(context, child), "DOUBLE"))}
     return None
+
+
+def _to_float(context: Context, child: Node, target: str) -> Node:
+    """DuckDB gives zero or infinity for a number that is out of range."""
+    value, text = cast(child, target), context.text(child)
+    if text is None:
+        is_safe = context.kind(child) != "text" and (context.type_of(child), target) != ("DOUBLE", "FLOAT")
+    else:
+        is_safe = len(text) < 38 and "e" not in text.lower()
+    return value if is_safe else cast(fill(_IN_RANGE, child, value, value), target)
 
 
 def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> Node:

@@ -16,7 +16,7 @@ from dwd.features.sql.guard.tree import nodes
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_of
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
-from dwd.features.sql.worker.syntax.scopes import Place
+from dwd.features.sql.worker.syntax.scopes import Place, group_keys
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
@@ -33,6 +33,7 @@ _KEEPS_KIND = re.compile(
 )
 _STATISTICS = re.compile(r"avg|variance|stddev|(var|stddev)_(pop|samp)")
 _GIVES_INT4 = re.compile(r"(\w+_)?length|strlen|strpos|position|cardinality|generate_series|ntile")
+_GIVES_JSON = re.compile(r"~/?>|(to_)?jsonb\w*")
 _WORD = re.compile(rb"\w*")
 
 
@@ -48,6 +49,11 @@ class Context(TypedTree):
         self.place = Place()
         self.reads_catalogue = bool(checked.relations)
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
+        self.is_grouped_by_json = any(
+            _GIVES_JSON.fullmatch(key.get("type_expr", {}).get("type_name", "").lower() or function_name(key))
+            for node, _ in self.scopes.order
+            for key in group_keys(node)
+        )
 
     def kind(self, node: Node) -> str:
         """Returns PostgreSQL's type in outline, such as "int", "float", "text", "date" or "array", or "" if unknown.

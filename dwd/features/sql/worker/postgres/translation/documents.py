@@ -7,7 +7,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template, unsupported
-from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored
+from dwd.features.sql.worker.postgres.translation.json_numbers import protected, restored, without_exponent
 from dwd.features.sql.worker.postgres.translation.literals import typed
 from dwd.features.sql.worker.postgres.translation.text_forms import element_of, for_each, joined, output
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, evaluating_once, fill
@@ -22,7 +22,8 @@ _SPACED: LiteralString = r"""
     regexp_replace($1::VARCHAR || ',', '(?:"(?:[^"\\]|\\.)*"|[^",:])*[,:]', '\0 ', 'g')[:-3]"""
 """Puts a space after each comma and colon of compact JSON, as `jsonb` does."""
 _WITH_LENGTHS: LiteralString = r"""list_transform(regexp_extract_all($1, '"(?:[^"\\]|\\.)*"|[^"]+'), lambda "#token":
-    CASE WHEN prefix("#token", '"') THEN printf('"%010d', strlen("#token" ->> '$')) || "#token"[2:]
+    CASE WHEN regexp_matches("#token", '^"\\u0000[-.\d]+[eE]') THEN '"0000000000\u0000' || $2 || '"'
+    WHEN prefix("#token", '"') THEN printf('"%010d', strlen("#token" ->> '$')) || "#token"[2:]
     ELSE "#token" END)"""
 _SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((?:[^"\\]|\\.)*")', '"\1', 'g')"""
 """Shorter keys come first in `jsonb`, so each string begins with its length while DuckDB sorts the keys."""
@@ -38,7 +39,8 @@ def normalized(context: Context, node: Node) -> Node:
     if node.get("postgres_kind") != "jsonb" or function_name(node) == "unnest":
         return node
     is_extracted = any(function_name(one).startswith(_EXTRACTING) for one in context.place.parents[-1:])
-    if is_extracted or context.is_untyped(node.get("child", {})):
+    # A key of GROUP BY must look the same everywhere.
+    if (is_extracted and not context.is_grouped_by_json) or context.is_untyped(node.get("child", {})):
         return node
     return as_kind("jsonb", cast(_jsonb_text(node), "JSON"))
 
@@ -48,7 +50,8 @@ def _is_binary(context: Context, node: Node) -> bool:
 
 
 def _jsonb_text(document: Node) -> Node:
-    with_lengths = joined(fill(_WITH_LENGTHS, protected(document)), constant(""))
+    number = without_exponent(fill('"#token"[8:-2]'))
+    with_lengths = joined(fill(_WITH_LENGTHS, protected(document), number), constant(""))
     return fill(_SPACED, restored(fill(_SORTED, with_lengths)))
 
 
@@ -101,8 +104,7 @@ def _member_text(context: Context, document: Node, key: Node) -> Node:
 
 def _unquoted(member: Node) -> Node:
     """Returns the text of a `jsonb` value, and a string without its quotes."""
-    sql: LiteralString = """CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT') THEN $2
-        WHEN json_type($1) = 'DOUBLE' THEN $1::VARCHAR ELSE ($1 ->> '$') END"""
+    sql: LiteralString = "CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT', 'DOUBLE') THEN $2 ELSE ($1 ->> '$') END"
     value = element_of("JSON[]")
     return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _jsonb_text(value))))
 

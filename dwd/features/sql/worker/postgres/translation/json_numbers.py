@@ -12,16 +12,31 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.worker.syntax.expressions import constant, fill
 
 # The appended number makes the last match end with the text, so that no match begins inside a string.
-_PROTECTED: LiteralString = r"""CASE WHEN json_type(json_extract($1, $2)) IN ('DOUBLE', 'ARRAY', 'OBJECT')
+_PROTECTED: LiteralString = r"""CASE WHEN list_bool_or(list_transform(json_keys(concat('[', $1::VARCHAR, ']'), '$..*'),
+        lambda "#keys": CASE WHEN len("#keys") > 1 THEN list_unique("#keys") < len("#keys") END))
+    THEN error('a JSON object repeats a key; json_extract() takes its first value')
+    WHEN json_type(json_extract($1, $2)) IN ('DOUBLE', 'ARRAY', 'OBJECT')
     AND regexp_matches($1::VARCHAR,
         '(^|[:,\[])\s*-?(\d+\.\d+0|0\.0000\d+|[\d.]{17,}|[\d.]+[eE][-+]?\d+)\s*([,\]}]|$)')
     THEN regexp_replace($1::VARCHAR || ' 0',
         '((?:"(?:[^"\\]|\\.)*"|[^"\d])*?)(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)', '\1"\\u0000\2"', 'g')[:-11]
     ELSE $1::VARCHAR END"""
+_POINT: LiteralString = r"""len(regexp_extract($1, '\d+')) + regexp_extract($1, '[eE](.*)', 1)::DECIMAL(3)::INT"""
+_DIGITS: LiteralString = r"regexp_replace($1, '[eE].*|\D', '', 'g')"
+_SHIFTED: LiteralString = r"""regexp_replace(regexp_extract($1, '^-') || '0' || rpad($2, greatest($3, 0)::INT, '0')
+    || '.' || repeat('0', -$3) || $2[greatest($3, 0) + 1:], '^(-?)0*(\d+(?:\.\d+)?)\.?$', '\1\2')"""
+
+
+def without_exponent(number: Node) -> Node:
+    """Writes the text of a number as `jsonb` does. An exponent of more than three digits is an error."""
+    return fill(_SHIFTED, number, fill(_DIGITS, number), fill(_POINT, number))
 
 
 def protected(document: Node, path: Node | None = None) -> Node:
-    """Returns the text of a document. It is changed only if the part at the path can hold a number, to save time."""
+    """Returns the text of a document. It is changed only if the part at the path can hold a number, to save time.
+
+    A repeated key is an error, because DuckDB takes its first value and PostgreSQL its last.
+    """
     return fill(_PROTECTED, document, path or constant("$"))
 
 

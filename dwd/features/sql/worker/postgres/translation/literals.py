@@ -34,6 +34,8 @@ def literal(context: Context, node: Node) -> Node | None:
     if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()):
         if NUMBER.fullmatch(number) and len(f"{Decimal(number):f}") < DIGITS_MAX // 2:
             return read(context, number, "DECIMAL(38,0)", node)
+        if abs(float(number)) in {0, float("inf")} and float(number.partition("e")[0]):
+            raise Failure.OUT_OF_RANGE.error("a number is out of range", hint="use an exponent from -307 to 307")
     elif context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
         try:
             text = _STRING_ESCAPE.sub(_unescaped, written[2:-1])

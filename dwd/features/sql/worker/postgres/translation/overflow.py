@@ -1,14 +1,14 @@
-"""Makes arithmetic on floats fail where finite operands give infinity. It checks a chain of operators only once."""
+"""Makes arithmetic on floats fail where it overflows or underflows. It checks a chain of operators only once."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tokens import fold
 from dwd.features.sql.guard.tree import nodes
-from dwd.features.sql.worker.syntax.expressions import call, evaluating_once, fill, literal_of, mapped
-from dwd.features.sql.worker.syntax.scopes import name_of
+from dwd.features.sql.worker.syntax.expressions import call, evaluating_once, fill, mapped
+from dwd.features.sql.worker.syntax.scopes import group_keys
 from dwd.features.sql.worker.tables.constants import arguments, function_name
 
 # The cast fails, and `worker.failures` takes the message from it.
@@ -19,7 +19,7 @@ def without_overflow(query: Node) -> Node:
     """Returns the query with a check of the nodes that rules have marked with "may_overflow"."""
     if not any(one.get("may_overflow") for one in nodes(query)):
         return query
-    keys = {_outline(key) for one in nodes(query) for key in _group_keys(one)}
+    keys = {_outline(key) for one in nodes(query) for key in group_keys(one)}
 
     def chain(node: Node, terms: list[Node]) -> Node:
         """A key of GROUP BY must look the same everywhere, and an infinite divisor gives zero. Both end a chain."""
@@ -40,23 +40,39 @@ def without_overflow(query: Node) -> Node:
         terms: list[Node] = []
         value = chain(node, terms)
         tests = [fill("isfinite($1::DOUBLE)", one) for one in terms]
-        if not node.get("is_operator"):
-            tests, terms = [call("bool_and", *tests, like=value | {"distinct": False})], []
-        test = {
-            "class": "CONJUNCTION",
-            "type": "CONJUNCTION_AND",
-            "children": [fill("NOT isfinite($1)", value), *tests],
-        }
+        test = fill("NOT isfinite($1)", value)
+        if node.get("is_operator"):
+            test = _connected("OR", _connected("AND", test, *tests), *_underflows(value, terms))
+        elif any("subquery" in one for one in nodes(value)):
+            terms = [value]  # with a second aggregate, each level would repeat the next
+        else:
+            test, terms = _connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
         return evaluating_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
 
     return mapped(query, checked)
 
 
-def _group_keys(query: Node) -> list[Node]:
-    keys = query.get("group_expressions", [])
-    named = {literal_of(one, "INTEGER") or fold(name_of(one)) for one in keys}
-    items = enumerate(query.get("select_list", ()), 1)
-    return [*keys, *(item for at, item in items if named & {str(at), fold(name_of(item))})]
+def _connected(word: str, *tests: Node) -> Node:
+    return {"class": "CONJUNCTION", "type": f"CONJUNCTION_{word}", "children": list(tests)} if tests[1:] else tests[0]
+
+
+def _underflows(node: Node, terms: list[Node]) -> Iterator[Node]:
+    """Yields a test for each product in a chain: it is zero, although none of its factors is."""
+    if any(node is one for one in terms):
+        return
+    parts = arguments(node)
+    if function_name(node) in {"*", "/"}:
+        parts = _factors(node, terms)
+        tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", one, one) for one in parts)
+        yield _connected("AND", fill("NOT $1::BOOLEAN", node), *tests)
+    for one in parts:
+        yield from _underflows(one, terms)
+
+
+def _factors(node: Node, terms: list[Node]) -> list[Node]:
+    if function_name(node) not in {"*", "/"} or any(node is one for one in terms):
+        return [node]
+    return [factor for one in arguments(node) for factor in _factors(one, terms)]
 
 
 def _outline(node: Node) -> tuple[str, ...]:

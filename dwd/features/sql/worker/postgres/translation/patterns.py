@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from itertools import islice
+from itertools import accumulate, islice, product
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
@@ -29,9 +29,17 @@ _ONLY_ASCII: LiteralString = r"""CASE WHEN regexp_matches($2, '\\[bB]')
     ELSE $1 END"""
 _PREFERRED: LiteralString = """CASE WHEN $2 <> $3 THEN error('a pattern matches in several lengths at one place; '
     || 'write longer alternatives first, and do not mix greedy and non-greedy quantifiers') ELSE $1 END"""
-_NO_ALTERNATIVES: LiteralString = r"""CASE WHEN contains(regexp_replace($1, '\\.', '', 'g'), '|')
-    THEN error('a computed pattern cannot extract by alternatives; pass it as a constant or a parameter') ELSE $1 END"""
-ORDERS_MAX = 100
+_ONLY_SEQUENCE: LiteralString = r"""CASE
+    WHEN regexp_matches(regexp_replace($1, '\\.', '_', 'g'), '\||\)[*+?{]|[*+?}]\?')
+    THEN error('a computed pattern cannot extract by alternatives, quantified groups or non-greedy quantifiers; '
+        || 'pass it as a constant or a parameter') ELSE $1 END"""
+_FEW_REPETITIONS: LiteralString = """CASE WHEN regexp_matches($1, $2, $3)
+    THEN error('a group of a pattern repeats too often; repeat a class such as [a-z.], or end the pattern with $')
+    ELSE $1 END"""
+_CHARACTER = re.compile(r"\[.*\]|\\[dsDSnrt\W]|[^$^]", re.DOTALL)
+_COUNTS = {"*": "0,", "+": "1,", "?": "0,1"}
+SEQUENCES_MAX = 100
+REPETITIONS_MAX = 9
 
 
 def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
@@ -83,27 +91,30 @@ def _extracting(context: Context, subject: Node, written: Node, flags: Node | No
     """Is `_operands` where the extent of a match counts.
 
     PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first.
-    The query fails if another order of alternatives, or another kind of quantifier, finds a match that is preferred.
+    They agree on each of the pattern's `_sequences`, so the query fails if one of those finds a preferred match.
     """
     subject, pattern, flags = _operands(context, subject, written, flags)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
     if "l" in letters or context.is_null(written):
         return subject, pattern, flags
     if not text:
-        return subject, fill(_NO_ALTERNATIVES, pattern), flags
-    if _WORDS.fullmatch(body := _MODES.sub("", text)):
+        return subject, fill(_ONLY_SEQUENCE, pattern), flags
+    body = _MODES.sub("", text)
+    modes = text.removesuffix(body)
+    if _WORDS.fullmatch(body) or ("m" not in modes and _ends_with_anchor(body)):
         return subject, pattern, flags
     mark = "?" if _prefers_shortest(context.text(written) or "") else ""
-    uniform = _QUANTIFIER.sub(lambda one: one[1] + mark if one[1] else one[0], body)
-    variants = dict.fromkeys(
-        text.removesuffix(body) + one for one in (body, *_orders(uniform), *_with_one_non_greedy(uniform))
-    )
-    if len(variants) == 1:
+    for last in [one for one in _QUANTIFIER.finditer(body) if one[1]][-1:]:
+        if not re.search(r"\||\)\{", body[last.end() :]):  # it decides only where the match ends
+            body = body[: last.end(1)] + mark + body[last.end() :]
+    pattern, options = context.string(modes + body, pattern), context.string(letters, flags)
+    sequences, too_long = _sequences(body, mark)
+    if too_long:
+        subject = fill(_FEW_REPETITIONS, subject, context.string(modes + "|".join(too_long), pattern), options)
+    if not sequences[1:] and all(one[2] == mark for one in _QUANTIFIER.finditer(body) if one[1]):
         return subject, pattern, flags
-    options = context.string(letters, flags)
-    found = [
-        call("regexp_extract_all", subject, context.string(one, pattern), constant(0), options) for one in variants
-    ]
+    variants = (context.string(f"{modes}{one}|{body}", pattern) for one in sequences)
+    found = [call("regexp_extract_all", subject, one, constant(0), options) for one in (pattern, *variants)]
     # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
     checked = fill(_PREFERRED, subject, call("least" if mark else "greatest", *found), found[0])
     return evaluating_once(checked, [subject]), pattern, flags
@@ -125,42 +136,59 @@ def _prefers_shortest(pattern: str) -> bool:
     return any(groups[0][:1])
 
 
-def _with_one_non_greedy(pattern: str) -> list[str]:
-    """A greedy quantifier can take what a later quantified group needs, as in a?(ab)?."""
-    greedy = [one for one in _QUANTIFIER.finditer(pattern) if one[1] and not one[2]]
-    last = max((one.start() for one in greedy if pattern[one.start() - 1] == ")"), default=0)
-    return _bounded(f"{pattern[: one.end()]}?{pattern[one.end() :]}" for one in greedy if one.end() < last - 1)
+def _ends_with_anchor(pattern: str) -> bool:
+    """Returns whether every match reaches the end of the text."""
+    pieces = _PIECE.findall(pattern)
+    depths = accumulate(one.startswith("(") - (one == ")") for one in pieces)
+    return pieces[-1:] == ["$"] and ("|", 0) not in zip(pieces, depths, strict=True)
 
 
-def _orders(pattern: str) -> list[str]:
-    """Returns the pattern once for each way to choose the first alternative of every group."""
-    groups = [[[""]]]  # for each alternative of each open group, its own orders
-    for piece in ("(", *_PIECE.findall(pattern), ")"):
-        if piece == "|":
-            groups[-1].append([""])
-            continue
-        endings = [one + piece for one in _each_first(groups.pop())] if piece == ")" and groups[1:] else [piece]
-        groups[-1][-1] = _bounded(start + end for start in groups[-1][-1] for end in endings)
-        groups += [[[""]]] if piece.startswith("(") else []
-    return [pattern] if groups[1:] else [one[1:-1] for one in groups[0][0]]
+def _sequences(pattern: str, mark: str) -> tuple[list[str], list[str]]:
+    """Expands a pattern by each choice of alternatives and each count of a group. Quantifiers get the `mark`.
+
+    The second list has patterns that find more repetitions of a group than the first one covers.
+    """
+    groups: list[list[list[list[str]]]] = [[[]]]  # open groups > alternatives > atoms > expansions
+    characters, too_long = set[str](), list[str]()
+    for found in _QUANTIFIER.finditer(f"({pattern})"):
+        piece, atoms = found[0], groups[-1][-1]
+        if piece.startswith("("):
+            groups.append([[]])
+        elif piece == "|":
+            groups[-1].append([])
+        elif piece == ")" and groups[1:]:
+            alternatives = groups.pop()
+            each = _bounded(f"(?:{''.join(choice)})" for one in alternatives for choice in product(*one))
+            widths = set(map(len, alternatives))
+            if len(widths) == 1 and all(characters.issuperset(atom) for one in alternatives for atom in one):
+                each = [f"(?:{'|'.join(each)})"]  # alternatives of one length do not compete
+                characters.update(each if widths == {1} else ())
+            groups[-1][-1].append(each)
+        elif atoms and (found[1] or (piece[0] == "{" and piece[1:])):
+            quantifier, atom = found[1] or piece.rstrip("?"), atoms.pop()
+            is_character = characters.issuperset(atom)
+            atoms.append([atom[0] + quantifier + mark] if is_character else _repeated(atom, quantifier, too_long))
+        else:
+            atoms.append([piece])
+            characters.update([piece] if _CHARACTER.fullmatch(piece) else ())
+    return [one for atom in groups[0][0] for one in atom], too_long
 
 
-def _each_first(alternatives: list[list[str]]) -> list[str]:
-    """Words come sorted by length, and compete only if one begins another."""
-    plain = [one[0] for one in alternatives]
-    whole = "|".join(plain)
-    words = f"|{whole.lower()}" if _WORDS.fullmatch(whole) else ""
-    return _bounded(
-        "|".join([first, *plain[:at], *plain[at + 1 :]])
-        for at, orders in enumerate(alternatives)
-        for first in orders
-        if not at or words.count(f"|{first.lower()}") != 1
-    )
+def _repeated(group: list[str], quantifier: str, too_long: list[str]) -> list[str]:
+    bounds = _COUNTS.get(quantifier, quantifier[1:-1]).split(",")
+    least, most = (int(one[:4] or REPETITIONS_MAX) for one in (bounds[0], bounds[-1]))
+    counts = range(least, max(least, most) + 1)
+    if not bounds[-1]:
+        too_long.append(f"(?:{'|'.join(group)}){{{counts.stop}}}")
+    if not group[1:]:
+        return _bounded(f"(?:{group[0]}{{{count}}})" for count in counts)
+    return _bounded("".join(one) for count in counts for one in product(group, repeat=min(count, REPETITIONS_MAX)))
 
 
-def _bounded(orders: Iterable[str]) -> list[str]:
-    if len(found := list(islice(orders, ORDERS_MAX + 1))) > ORDERS_MAX:
-        raise unsupported(f"extracting by more than {ORDERS_MAX} combinations of alternatives", "use several patterns")
+def _bounded(sequences: Iterable[str]) -> list[str]:
+    if len(found := list(islice(sequences, SEQUENCES_MAX + 1))) > SEQUENCES_MAX:
+        what = f"extracting by more than {SEQUENCES_MAX} combinations of alternatives and repeated groups"
+        raise unsupported(what, "repeat a class such as [a-z.], end the pattern with $, or use several patterns")
     return found
 
 
