@@ -1356,3 +1356,9 @@ select regexp_substr('at 10.0.12.255:80', '(\d{1,3}\.){3}\d{1,3}')
 regexp_replace(s, $1, '') -- with ["(o.)+n?"]
 regexp_replace(s, '(a|b', '')
 regexp_replace(s, 'a)|b', '')
+select regexp_match('1.5x', '^(\d+|\d+\.\d+)(.*)$') -- refused
+select regexp_replace('1.5x', '(?:\d+|\d+\.\d+)(.*)', '\1') -- refused
+select substring('aabc' from '(a*(?:ab)?).*') -- refused
+select regexp_match('1.5x', '^(\d+\.\d+|\d+)(.*)$')
+select regexp_match('15x', '^(\d+|\d+\.\d+)(.*)$')
+select regexp_replace('1.5x', '(\d+|\d+\.\d+)(.*)', '-')

@@ -99,6 +99,7 @@ def test_columns_have_the_names_of_postgresql(sql: Sql) -> None:
         ("sum((select 1e308::float8))", "out of range"),
         ("""'{"a": 1, "a": 2}'::json -> 'a'""", "repeats a key"),
         ("substring(s, '(a|ab|bc)+')", "repeated groups"),
+        ("substring('1.5x', '^(1|1.5).*$')", "several lengths"),
         ("substring('aaab', 'a*(?:aab)?')", "several lengths"),
         ("regexp_replace(s, k || '?(ab)?', '')", "computed pattern"),
         ("round(n / 3, 16)", "15 digits"),

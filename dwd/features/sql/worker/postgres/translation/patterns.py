@@ -120,6 +120,30 @@ def _extracting(context: Context, subject: Node, written: Node, flags: Node | No
     return evaluating_once(checked, [subject]), pattern, flags
 
 
+def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
+    """Is `_extracting` where the extent of each group counts too. It applies the same test to every group."""
+    subject, pattern, flags = _extracting(context, *given)
+    text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
+    body = _MODES.sub("", text)
+    if "(" not in _PIECE.findall(body) or "l" in letters:
+        return subject, pattern, flags
+    pieces, starts = ["(?:" if one == "(" else one for one in _PIECE.findall(body)], []
+    options, checked = context.string(letters, flags), subject
+    for end, piece in enumerate(pieces):
+        if piece.startswith("("):
+            starts.append(end)
+        elif piece == ")" and starts and set(pieces[end:]) - {")", "$"}:
+            start = starts.pop()
+            before, group, after = map("".join, (pieces[:start], pieces[start + 1 : end], pieces[end + 1 :]))
+            mark = "?" if _prefers_shortest(group) else ""
+            if (sequences := _sequences(group, mark)[0])[1:]:
+                texts = (f"{text.removesuffix(body)}{before}({one}|{group}){after}" for one in (group, *sequences))
+                variants = (context.string(one, pattern) for one in texts)
+                found = [call("regexp_extract_all", subject, one, constant(1), options) for one in variants]
+                checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *found), found[0])
+    return subject if checked is subject else evaluating_once(checked, [subject]), pattern, flags
+
+
 def _prefers_shortest(pattern: str) -> bool:
     """The first quantifier decides, unless alternatives or a quantified group enclose it."""
     groups: list[list[bool]] = [[]]
@@ -210,7 +234,7 @@ def _groups(context: Context, pattern: Node) -> range:
 
 
 def _all_matches(context: Context, *given: Node) -> Node:
-    subject, pattern, flags = _extracting(context, *given)
+    subject, pattern, flags = _capturing(context, *given)
     options = context.string((context.text(flags) or "").replace("g", ""), flags)
     groups = (call("regexp_extract_all", subject, pattern, constant(n), options) for n in _groups(context, given[1]))
     template: LiteralString = '[["#group"["#at"] FOR "#group" IN $1] FOR "#at" IN generate_series(1, len($1[1]))]'
@@ -233,13 +257,14 @@ def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, 
         escapes = {"&": r"\0", **{one: f"\\{one}" for one in "123456789\\"}}
         text = re.sub(r"(?s)\\(.?)", lambda one: escapes.get(one[1], "\\" + one[0]), text)
         replacement = context.string(text, replacement)
-    subject, pattern, options = _extracting(context, subject, pattern, flags)
+    operands = _capturing if text is None or re.search(r"\\[1-9]", text) else _extracting
+    subject, pattern, options = operands(context, subject, pattern, *filter(None, [flags]))
     return call("regexp_replace", subject, pattern, replacement, options)
 
 
 def _substring(context: Context, subject: Node, pattern: Node) -> Node:
     group = _groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
-    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_extracting(context, subject, pattern), constant(group))
+    return fill("regexp_extract_all($1, $2, $4, $3)[1]", *_capturing(context, subject, pattern), constant(group))
 
 
 def _split(context: Context, *given: Node) -> Node:
