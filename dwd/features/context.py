@@ -11,7 +11,7 @@ from functools import wraps
 from typing import Any, TypeVar, cast
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.plugins.registry import SERVICES
+from dwd.api.plugins.registry import BUILDS
 from dwd.base.clock import Rng
 from dwd.net.middleware.chain import Middleware
 from dwd.runtime import lazy
@@ -59,7 +59,7 @@ class FeatureContext(AdminContext):
 
     async def servicer(self, service: str) -> Any:
         """Returns the servicer of a service such as "Jobs". Raises Unavailable."""
-        return await self.build(SERVICES[service].build)
+        return await self.build(BUILDS[service])
 
 
 def per_node(factory: Callable[[FeatureContext], T]) -> Callable[[FeatureContext], T]:

@@ -162,15 +162,21 @@ class Records(Generic[V]):
         return self._clock.monotonic() + CALL_SECONDS
 
 
-async def until_uncontended(path: str, attempt: Callable[[], Awaitable[V]]) -> V:
+async def until_uncontended(
+    path: str,
+    attempt: Callable[[], Awaitable[V]],
+    *,
+    conflict: str = "meta.record_changed",
+    busy: str = "meta.record_contended",
+) -> V:
     """Repeats a read and its conditional write while other writers come between. Raises Busy in the end."""
     for _ in range(UPDATE_ATTEMPTS):
         try:
             return await attempt()
         except Conflict as error:
-            if error.code != "meta.record_changed":
+            if error.code != conflict:
                 raise
-    raise Busy("meta.record_contended", f"others keep changing {path}", hint="try again")
+    raise Busy(busy, f"others keep changing {path}", hint="try again")
 
 
 def numbered(number: int) -> str:

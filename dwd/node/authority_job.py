@@ -12,7 +12,6 @@ what was done is seen in control and at the nodes, and a step is begun again fro
 
 from __future__ import annotations
 
-import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Protocol, TypeVar
@@ -35,6 +34,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
 from dwd.net.pki.trust import authority_name
+from dwd.runtime.concurrency import map_concurrent
 
 A = TypeVar("A")
 
@@ -78,13 +78,7 @@ class Nodes:
     async def lacking(self, is_so: Callable[[Held], bool]) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
         """Return all nodes there are, and the names of those of which it is not so, or that do not answer."""
         rows = (await self.topology()).nodes
-        gate = asyncio.Semaphore(ASKED_AT_ONCE)
-
-        async def ask(row: NodeRow) -> bool:
-            async with gate:
-                return await self._says(row, is_so)
-
-        told = await asyncio.gather(*(ask(row) for row in rows))
+        told = await map_concurrent(rows, lambda row: self._says(row, is_so), at_once=ASKED_AT_ONCE)
         missing = sorted(row.name for row, so in zip(rows, told, strict=True) if not so)
         return tuple(row.node for row in rows), tuple(missing)
 

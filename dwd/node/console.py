@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.mount import Console
 from dwd.api.console.options import ROOT, ConsoleOptions
-from dwd.api.console.rpc.servicer import ConsoleServicer
 from dwd.api.console.sessions import Links
 from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import ControlTokens
@@ -16,6 +15,7 @@ from dwd.api.rest.server import RestServer
 from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
 from dwd.node.config.settings import Settings
+from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
 
 
@@ -53,5 +53,6 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
     )
 
 
-def console_servicer(context: FeatureContext) -> ConsoleServicer:
-    return ConsoleServicer(context, context.components.get(Links))
+async def console_servicer(context: FeatureContext) -> object:
+    servicer = await lazy.load("dwd.api.console.rpc.servicer:ConsoleServicer")
+    return servicer(context, context.components.get(Links))

@@ -33,7 +33,7 @@ from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.conflicts.worker import OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.context import FailoverContext
-from dwd.regions.failover.isolation import Isolation, WhenCutOff, when_cut_off
+from dwd.regions.failover.isolation import Isolation, when_cut_off
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.config_gossip import ConfigGossip
@@ -58,6 +58,7 @@ from dwd.regions.replication.seeded import SeedWatch
 from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
 from dwd.regions.replication.uploads import UploadLister
+from dwd.regions.settings import WhenCutOff
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner

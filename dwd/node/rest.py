@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
+from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.points import REST_ENDPOINTS
 from dwd.api.rest.authentication import Authenticator, ControlTokens
-from dwd.api.rest.blobs.table import ENDPOINTS
-from dwd.api.rest.description import description
+from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import probes, region_probes
-from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.server import S3Server
 from dwd.base.validation.rates import Rate
-from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.weight import Weight
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.node.background import Background
 from dwd.node.context import NodeContext
+from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
 
 
@@ -35,17 +37,24 @@ def rest_server(background: Background, context: FeatureContext, tls: ReloadingT
         background.regions.why_diverted,
     )
     authenticator = Authenticator(ControlTokens(view, context.meta.freshness), node_context.clock)
-    added = (one for endpoints_of in REST_ENDPOINTS.all() for one in endpoints_of(context))
-    endpoints = (*ENDPOINTS, *added, *admin_endpoints(context.servicer), *probes(health), *region)
+    health_endpoints = (*probes(health), *region)
     return RestServer(
-        (*endpoints, description(endpoints, VERSION, admin_tags())),
+        health_endpoints,
+        partial(_load_endpoints, context, health_endpoints),
         context.objects,
         authenticator,
         node_context.clock,
         _options(node_context, tls),
-        context.middleware,
-        context.get(S3Server).meter,
+        middleware=context.middleware,
+        meter=context.get(S3Server).meter,
     )
+
+
+async def _load_endpoints(context: FeatureContext, health_endpoints: Sequence[Endpoint]) -> Sequence[Endpoint]:
+    assemble = await lazy.load("dwd.api.rest.description:all_endpoints")
+    added = [one for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.all) for one in endpoints_of(context)]
+    invoker = AdminInvoker(context.servicer, context.middleware)  # the authenticator checks the freshness
+    return await asyncio.to_thread(assemble, invoker, added, health_endpoints)
 
 
 def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions:

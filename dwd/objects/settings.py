@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import SWITCH, OneOf, Whole
+from dwd.base.settings.kinds import SWITCH, OneOf, Size, Whole
+from dwd.base.units import GIB, KIB
 from dwd.objects.core.frames import LEVEL_MAX
 
 DEFAULT_COMPRESSION = Setting(
@@ -25,4 +26,12 @@ CLASSIC_BUCKETS = Setting(
     default=False,
     affects="With private, all in a new bucket is its owner's, and public access is blocked. With classic, new buckets "
     "are as S3 made them before April 2023: who writes an object owns it, and nothing is blocked.",
+)
+OUTBOX_BYTES_MAX = Setting(
+    name="notifications.outbox_bytes_max",
+    kind=Size(least=4 * KIB, most=1024 * GIB),
+    default=2 * GIB,
+    affects="How much each shard keeps of events that webhooks have not taken yet. An event takes about 250 bytes. "
+    "An alert fires at half of this. Above it, the longest queue loses its oldest events. "
+    "The bound is lower where a data disk has no room for it.",
 )

@@ -8,7 +8,36 @@ from typing import TypeVar
 
 from dwd.base.errors import DwError
 
+FAN_OUT_MAX = 256
+"""A silent node holds a slot until its call times out, so a low bound would add up the timeouts of a lost zone."""
+
 A = TypeVar("A")
+R = TypeVar("R")
+
+
+async def fan_out(targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX) -> dict[A, R]:
+    """Returns the answers in the order of the targets. A target whose call raises a DwError is left out."""
+
+    async def attempt(target: A) -> tuple[A, R] | None:
+        try:
+            return target, await ask(target)
+        except DwError:
+            return None
+
+    return dict(filter(None, await map_concurrent(targets, attempt, at_once=at_once)))
+
+
+async def map_concurrent(
+    items: Iterable[A], act: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX
+) -> list[R]:
+    """Works like `for_each_concurrent`, and returns the results in the order of the items."""
+    listed, results = list(items), dict[int, R]()
+
+    async def run(index: int) -> None:
+        results[index] = await act(listed[index])
+
+    await for_each_concurrent(range(len(listed)), run, at_once=min(at_once, len(listed)))
+    return [results[index] for index in range(len(listed))]
 
 
 async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at_once: int) -> None:

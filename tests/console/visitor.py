@@ -110,7 +110,7 @@ def page_at(address: str) -> Page | None:
     if any(
         Template(door.path).match(path) is not None
         for page in all_pages()
-        for door in page.doors
+        for door in page.transfers
         if door.method == "GET"
     ):
         return None

@@ -18,6 +18,6 @@ def servicers_of(*servicers):
     """Returns a `Servicers` that knows only these."""
 
     async def find(service):
-        return next(one for one in servicers if type(one).__name__ == f"{service}Servicer")
+        return next(one for one in servicers if type(one).__name__ == f"{service.partition('/')[0]}Servicer")
 
     return find

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import aiohttp
 from yarl import URL
@@ -126,18 +127,21 @@ async def rest(
     objects: Objects | None = None,
     more: Iterable[Endpoint] = (),
     middleware: Middleware | None = None,
+    on_load: Any = None,
 ) -> AsyncIterator[Rest]:
     """On this event loop."""
     tokens, health = MemoryTokens(), Health()
     store = objects if objects is not None else MemoryObjects(CLOCK)
-    endpoints = (*ENDPOINTS, *probes(health), *more)
+    first = probes(health)
+    endpoints = (*ENDPOINTS, *first, *more)
     server = RestServer(
-        (*endpoints, description(endpoints, "1")),
+        first,
+        AsyncMock(return_value=(*endpoints, description(endpoints, "1")), side_effect=on_load),
         store,
         Authenticator(tokens, CLOCK),
         CLOCK,
         options or RestOptions(port=0),
-        middleware,
+        middleware=middleware,
     )
     port = await server.start()
     try:

@@ -51,9 +51,9 @@ async def try_rules(
     """Judge an object as if it were stored. `head`: its first bytes, or all up to DOCUMENT_BYTES_MAX. Raises as that
     would.
     """
-    judge = await in_turns(build_validator(await rules_of(context, bucket)))
-    judge.admit(key, headers)
-    judge.admit_size(size)
-    judge.admit_head(headers, head[:HEAD_BYTES])
+    validator = await in_turns(build_validator(await rules_of(context, bucket)))
+    validator.admit(key, headers)
+    validator.admit_size(size)
+    validator.admit_head(headers, head[:HEAD_BYTES])
     if size <= DOCUMENT_BYTES_MAX:
-        await in_turns(judge.admit_document(headers, head))
+        await in_turns(validator.admit_document(headers, head))

@@ -5,51 +5,53 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-from dwd.api.admin.gateway_workers import GatewayWorker
-from dwd.base.clock import Clock
-from dwd.base.formats.audit.events import AuditEvent
-from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
-from dwd.blocks.devices.scrub_worker import ScrubWorker
-from dwd.blocks.healing.context import HealContext
-from dwd.blocks.latency import Latencies
-from dwd.blocks.placement.topology import Topology
-from dwd.cluster.failover.history import History
-from dwd.cluster.failover.listener_state import ListenerState
-from dwd.cluster.sharding.context import ShardContext
-from dwd.cluster.survival.assessor import Assessor
-from dwd.cluster.survival.autopilot import Autopilot
-from dwd.cluster.survival.maintenance import Maintenance
-from dwd.meta.client import MetaClient
-from dwd.meta.core.control.rows import Role
-from dwd.meta.jobs.store import JobStore
-from dwd.net.discovery.finder import Finder
-from dwd.net.keys.keyring import Keyring
-from dwd.net.pki.peers import Peer
-from dwd.net.pki.renewal import Life
-from dwd.net.rpc.channels import Channels
-from dwd.net.rpc.routes.table import Routes
-from dwd.objects.context import Context
-from dwd.objects.ports import Objects
-from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.values import Caller
-from dwd.raft.host.host import Host
-from dwd.raft.quorum_loss.execution import Execution
-from dwd.regions.accounts.sender import AccountSender
-from dwd.regions.conflicts.hook import Webhooks
-from dwd.regions.failover.context import FailoverContext
-from dwd.regions.membership.config_gossip import ConfigGossip
-from dwd.regions.membership.config_paxos import ConfigPaxos
-from dwd.regions.membership.enrolment import Enrolment
-from dwd.regions.membership.ports import Links
-from dwd.regions.replication.anti_entropy import AntiEntropy
-from dwd.regions.replication.drop_copies import DropCopiesKind
-from dwd.regions.replication.lag_watch import LagWatch
-from dwd.regions.replication.sender import Sender
-from dwd.regions.replication.throttle import Throttle
-from dwd.regions.strong.switch import Switch
-from dwd.runtime.workers import WorkerRunner
+
+if TYPE_CHECKING:
+    from dwd.api.admin.gateway_workers import GatewayWorker
+    from dwd.base.clock import Clock
+    from dwd.base.formats.audit.events import AuditEvent
+    from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
+    from dwd.blocks.devices.scrub_worker import ScrubWorker
+    from dwd.blocks.healing.context import HealContext
+    from dwd.blocks.latency import Latencies
+    from dwd.blocks.placement.topology import Topology
+    from dwd.cluster.failover.history import History
+    from dwd.cluster.failover.listener_state import ListenerState
+    from dwd.cluster.sharding.context import ShardContext
+    from dwd.cluster.survival.assessor import Assessor
+    from dwd.cluster.survival.autopilot import Autopilot
+    from dwd.cluster.survival.maintenance import Maintenance
+    from dwd.meta.client import MetaClient
+    from dwd.meta.core.control.rows import Role
+    from dwd.meta.jobs.store import JobStore
+    from dwd.net.discovery.finder import Finder
+    from dwd.net.keys.keyring import Keyring
+    from dwd.net.pki.peers import Peer
+    from dwd.net.pki.renewal import Life
+    from dwd.net.rpc.channels import Channels
+    from dwd.net.rpc.routes.table import Routes
+    from dwd.objects.context import Context
+    from dwd.objects.ports import Objects
+    from dwd.objects.tiering.remote_tiers import RemoteTiers
+    from dwd.raft.host.host import Host
+    from dwd.raft.quorum_loss.execution import Execution
+    from dwd.regions.accounts.sender import AccountSender
+    from dwd.regions.conflicts.hook import Webhooks
+    from dwd.regions.failover.context import FailoverContext
+    from dwd.regions.membership.config_gossip import ConfigGossip
+    from dwd.regions.membership.config_paxos import ConfigPaxos
+    from dwd.regions.membership.enrolment import Enrolment
+    from dwd.regions.membership.ports import Links
+    from dwd.regions.replication.anti_entropy import AntiEntropy
+    from dwd.regions.replication.drop_copies import DropCopiesKind
+    from dwd.regions.replication.lag_watch import LagWatch
+    from dwd.regions.replication.sender import Sender
+    from dwd.regions.replication.throttle import Throttle
+    from dwd.regions.strong.switch import Switch
+    from dwd.runtime.workers import WorkerRunner
 
 PEER_SECONDS = 2.0
 """How long one node may take to tell another what it knows."""

@@ -63,27 +63,27 @@ async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
     return NewToken(token=token, token_id=token_id, expires_unix_ms=expires)
 
 
-async def join(context: AdminContext, token_id: str, newcomer: JoiningNode) -> JoinGrant:
+async def join(context: AdminContext, token_id: str, joining: JoiningNode) -> JoinGrant:
     """Admit a node; the same node may come again with the same token. Raises InvalidArgument, PermissionDenied,
     AlreadyExists, VersionRefused (its daemon could not carry out what the groups do by now).
     """
-    newcomer.check()
+    joining.check()
     await context.meta.freshness.ensure()
-    _require_version(context, newcomer)
+    _require_version(context, joining)
     topology = context.meta.view.topology()
     authority = open_cluster_authority(context, topology)
-    hosts = _hosts(newcomer.addresses)
-    certificate = authority.sign_node(newcomer.request, newcomer.node, clock=context.clock, names=hosts)
+    hosts = _hosts(joining.addresses)
+    certificate = authority.sign_node(joining.request, joining.node, clock=context.clock, names=hosts)
     ring = context.keyring()
-    sealed = encrypt_keyring(ring, newcomer.sealing_key)
-    await context.meta.control(UseJoinToken(token=token_id, node=newcomer.node), deadline=context.deadline())
+    sealed = encrypt_keyring(ring, joining.sealing_key)
+    await context.meta.control(UseJoinToken(token=token_id, node=joining.node), deadline=context.deadline())
     await context.meta.control(
         AddNode(
-            node=newcomer.node,
-            name=newcomer.name or hex_id(newcomer.node),
-            addresses=newcomer.addresses,
-            domain=newcomer.domain,
-            sealing_key=newcomer.sealing_key,
+            node=joining.node,
+            name=joining.name or hex_id(joining.node),
+            addresses=joining.addresses,
+            domain=joining.domain,
+            sealing_key=joining.sealing_key,
             sealed_keyring=sealed,
             keyring_version=ring.active_version,
         ),
@@ -93,24 +93,24 @@ async def join(context: AdminContext, token_id: str, newcomer: JoiningNode) -> J
     return JoinGrant(certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology)
 
 
-def _require_version(context: AdminContext, newcomer: JoiningNode) -> None:
-    """Raises VersionRefused unless the newcomer knows the active version, and can run beside the other daemons."""
+def _require_version(context: AdminContext, node: JoiningNode) -> None:
+    """Raises VersionRefused unless the new node knows the active version, and can run beside the other daemons."""
     active = max(context.meta.version(group) for group in (CONTROL_GROUP, *context.meta.shards()))
-    if newcomer.version_newest < active:
+    if node.version_newest < active:
         raise VersionRefused(
             "join.version_older",
             f"a group of this cluster has the active version {active}, the dwd that wants to join knows versions up to"
-            f" {newcomer.version_newest}",
+            f" {node.version_newest}",
             hint=f"the cluster is finalised at dwd {series_at(active).name}: install that, then join again",
         )
-    if newcomer.version_newest > THIS_SERIES.version > active:
+    if node.version_newest > THIS_SERIES.version > active:
         raise VersionRefused(
             "release.skipped",
             f"the cluster is finalised at dwd {series_at(active).name}, and the dwd that wants to join is later than"
             f" {THIS_SERIES.name}",
             hint=f"join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
         )
-    if (joining := series_at(newcomer.version_newest)).version < PREVIOUS_SERIES.version:
+    if (joining := series_at(node.version_newest)).version < PREVIOUS_SERIES.version:
         raise VersionRefused(
             "release.skipped",
             f"dwd {joining.name} cannot run beside dwd {THIS_SERIES.name}, which this cluster runs",

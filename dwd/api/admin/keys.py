@@ -71,8 +71,8 @@ async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
 
 async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
     """Raises NotFound."""
-    standing = Standing.ENABLED if enabled else Standing.DISABLED
-    await context.meta.control(SetNamedKeyState(name=name, standing=standing), deadline=context.deadline())
+    status = Standing.ENABLED if enabled else Standing.DISABLED
+    await context.meta.control(SetNamedKeyState(name=name, standing=status), deadline=context.deadline())
     return await _named_key(context, name)
 
 
@@ -83,7 +83,7 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
     an exception, because only the cluster writes to it.
     """
     view, system = context.meta.view, await SYSTEM_BUCKETS.in_use(context)
-    judged = (
+    checked = (
         (
             row.name,
             row.object_lock and (row.at_rest.named_key == name or not any(own(view, row.name) for own in system)),
@@ -91,7 +91,7 @@ async def warn_of_kept_data(context: AdminContext, name: str) -> str:
         for page in view.bucket_pages()
         for row in page
     )
-    buckets = [bucket for bucket, keeps in await in_turns(collect(judged, BUCKETS_A_TURN)) if keeps]
+    buckets = [bucket for bucket, keeps in await in_turns(collect(checked, BUCKETS_A_TURN)) if keeps]
     if not buckets:
         return ""
     warning = (
@@ -154,9 +154,9 @@ def defaults(context: AdminContext) -> Defaults:
 
 async def set_defaults(context: AdminContext, *, compression: int | None, encryption: str, by: str) -> Defaults:
     """Raises as `change` does."""
-    wishes = (
+    requested = (
         [] if compression is None else [parse_edit(DEFAULT_COMPRESSION, str(compression), code="bucket.compression")]
     )
-    wishes += [parse_edit(DEFAULT_ENCRYPTION, encryption, code="bucket.encryption")] if encryption else []
-    await change(context, wishes, by=by)
+    requested += [parse_edit(DEFAULT_ENCRYPTION, encryption, code="bucket.encryption")] if encryption else []
+    await change(context, requested, by=by)
     return defaults(context)

@@ -66,7 +66,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
         plan_layout, wanted, epoch=epoch, previous=before, held_for=widths_in_use(context.meta.view, before)
     )
     if what_if:
-        return replace(await _judged(context, before, after, what_if=True), added=what_if.added)
+        return replace(await _assessed(context, before, after, what_if=True), added=what_if.added)
     return await _staged(context, before, after)
 
 
@@ -93,7 +93,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
             hint="`dwctl layout auto off` first",
         )
     after = replace(older, epoch=LayoutEpoch(before.epoch + 1))
-    return await (_judged(context, before, after, what_if=True) if dry_run else _staged(context, before, after))
+    return await (_assessed(context, before, after, what_if=True) if dry_run else _staged(context, before, after))
 
 
 async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned:
@@ -110,7 +110,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
     known = {device.device for device in context.topology.devices().values() if device.placed}
     if {device.device for device in after.devices} - known:
         raise Conflict("layout.members_changed", "devices of the plan are gone since", hint="`dwctl layout plan` anew")
-    found = await _judged(context, before, after, what_if=False)
+    found = await _assessed(context, before, after, what_if=False)
     if found.refusals and not force:
         raise SafetyRefused(
             "layout.less_survived", "; ".join(found.refusals), hint="add devices first, or override with --force"
@@ -174,14 +174,14 @@ def _newest_of(topology: Topology) -> Layout | None:
 
 
 async def _staged(context: AdminContext, before: Layout | None, after: Layout) -> Planned:
-    found = await _judged(context, before, after, what_if=False)
+    found = await _assessed(context, before, after, what_if=False)
     if found.changes:
         command = StageLayout(epoch=after.epoch, layout=encode_layout(after))
         await context.meta.control(command, deadline=context.deadline())
     return found
 
 
-async def _judged(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
+async def _assessed(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
     stored = await stored_by_profile(context.meta, before or after, deadline=context.deadline())
     default = shown_profile(context, "", before or after)
     loads = [Load(profile=profile, data_bytes=size) for profile, size in stored.items()]

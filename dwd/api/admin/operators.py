@@ -16,14 +16,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.joins import open_cluster_authority
 from dwd.api.admin.version_wait import propose
 from dwd.api.plugins.access import role_name
-from dwd.base.errors import (
-    DeadlineExceeded,
-    InvalidArgument,
-    NotFound,
-    OutcomeUnknown,
-    PermissionDenied,
-    Unavailable,
-)
+from dwd.base.errors import DeadlineExceeded, InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.ids import hex_id, stamp_ms
 from dwd.base.units import time_left
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
@@ -170,16 +163,16 @@ def alarm_of_operator(row: OperatorRow, now_ms: int) -> Alarm:
 
 def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
     """A sentence for each operator whose certificate ends soon, or has of late: one that is long gone is not missed."""
-    told = []
+    lines = []
     for row in rows:
         if alarm_of_operator(row, now_ms) is Alarm.NONE:
             continue
         left = (row.expires_unix_ms - now_ms) / 1000
         if left > 0:
-            told.append(f"operator {row.name}: its certificate ends in {time_left(left)}; any use of dwctl renews it")
+            lines.append(f"operator {row.name}: its certificate ends in {time_left(left)}; any use of dwctl renews it")
         elif -left < WARN.total_seconds():
-            told.append(f"operator {row.name}: its certificate has expired; revoke it, or have a new one made")
-    return told
+            lines.append(f"operator {row.name}: its certificate has expired; revoke it, or have a new one made")
+    return lines
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,16 +48,16 @@ class BucketRedundancy:
 
 
 async def bucket_redundancy(
-    context: AdminContext, bucket: str, said: Iterable[Survival], *, silent: Iterable[str]
+    context: AdminContext, bucket: str, shards: Iterable[Survival], *, silent: Iterable[str]
 ) -> BucketRedundancy:
-    """`said` holds the leaders' reports, and `silent` the nodes that did not answer. Raises NotFound, Unavailable."""
+    """`shards` holds the leaders' reports, and `silent` the nodes that did not answer. Raises NotFound, Unavailable."""
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {bucket}", hint="see `dwctl bucket list`")
     topology = context.meta.view.topology()
     choice = choice_on(policy_of(row, topology), context.topology.layout(), topology)
     found = BucketRedundancy(promised=choice.profile.losses_survived)
-    known: Mapping[GroupId, Survival] = {one.group: one for one in said}
+    known: Mapping[GroupId, Survival] = {one.group: one for one in shards}
     for group in sorted(context.meta.holders(bucket)):
         survival = known.get(group)
         rows = await _rows(context, group, bucket)

@@ -40,14 +40,14 @@ async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untrie
             "other regions need an address of this one",
             hint="set `regions` in the section [listen] of some nodes, start them anew, and name them with --endpoint",
         )
-    endpoints, knock = given or (context.regions.address,), context.regions.knock
+    endpoints, probe = given or (context.regions.address,), context.regions.knock
     config_changes.check_endpoints(endpoints)
-    if knock is not None and not untried and context.meta.view.federation() is None:
-        for endpoint, trouble in zip(endpoints, await asyncio.gather(*map(knock, endpoints)), strict=True):
-            if trouble:
+    if probe is not None and not untried and context.meta.view.federation() is None:
+        for endpoint, problem in zip(endpoints, await asyncio.gather(*map(probe, endpoints)), strict=True):
+            if problem:
                 raise SafetyRefused(
                     "federation.endpoint_wrong",
-                    f"{endpoint} does not lead to this cluster's listener for regions: {trouble}",
+                    f"{endpoint} does not lead to this cluster's listener for regions: {problem}",
                     hint="set `regions` in the section [listen] and restart that node, or mend the address; "
                     "if only other regions can reach it, add --untried",
                 )
@@ -63,24 +63,24 @@ async def invite(context: AdminContext, name: str, *, witness: bool, priority: i
     )
     authority = open_cluster_authority(context, context.meta.view.topology())
     credential = authority.issue_join(invitation.token, clock=context.clock, minutes=minutes)
-    await paxos.change(lambda charter: config_changes.invite(charter, invitation, now), deadline=context.deadline())
+    await paxos.change(lambda config: config_changes.invite(config, invitation, now), deadline=context.deadline())
     return encode_token(credential, federation.own.endpoints), invitation.expires_unix_ms
 
 
-async def set_region(context: AdminContext, name: str, wish: RegionSpec) -> Region:
+async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Region:
     """Raises NotFound, InvalidArgument, Conflict, and as `ConfigPaxos.change` does."""
 
-    def amend(charter: FederationConfig) -> FederationConfig:
-        region = charter.named(name)
+    def amend(config: FederationConfig) -> FederationConfig:
+        region = config.named(name)
         changed = replace(
             region,
-            endpoints=wish.endpoints or region.endpoints,
-            s3_url=region.s3_url if wish.s3_url is None else wish.s3_url.removesuffix("/"),
-            labels=wish.labels or region.labels,
-            priority=region.priority if wish.priority is None else wish.priority,
-            state=region.state if wish.paused is None else _paused(region, paused=wish.paused),
+            endpoints=spec.endpoints or region.endpoints,
+            s3_url=region.s3_url if spec.s3_url is None else spec.s3_url.removesuffix("/"),
+            labels=spec.labels or region.labels,
+            priority=region.priority if spec.priority is None else spec.priority,
+            state=region.state if spec.paused is None else _paused(region, paused=spec.paused),
         )
-        return config_changes.with_region(charter, changed)
+        return config_changes.with_region(config, changed)
 
     return (await context.regions.paxos.change(amend, deadline=context.deadline())).named(name)
 
@@ -105,8 +105,8 @@ async def summary(context: AdminContext) -> str:
             "seeding": region.seeding,
             "secondary": bool(region.successor),
         }
-        said = ", ".join(mark for mark, holds in marks.items() if holds)
-        return f"{region.name} {matrix.health(region)[0]}" + (f" ({said})" if said else "")
+        text = ", ".join(mark for mark, holds in marks.items() if holds)
+        return f"{region.name} {matrix.health(region)[0]}" + (f" ({text})" if text else "")
 
     return ", ".join(map(described, federation.charter.members()))
 

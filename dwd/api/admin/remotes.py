@@ -56,37 +56,37 @@ def source_name(source: KeySource) -> str:
     return source.name.lower()
 
 
-async def set_remote(context: AdminContext, wish: RemoteSpec, *, by: str) -> RemoteRow:
+async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> RemoteRow:
     """Raises InvalidArgument, Busy, Conflict meta.version_needed, and meta.remote_in_use for another endpoint while
     blocks are kept at the known one: the other server never had them.
     """
-    _check(wish)
-    wish = replace(wish, endpoint=check_endpoint(wish.endpoint) if wish.endpoint else "")
-    known = next((row for row in await list_remotes(context) if row.name == wish.name), None)
-    if known is not None and not wish.endpoint:
-        wish = _stay(wish, known)
-    elif known is not None and wish.endpoint != known.endpoint:
-        await _require_unused_by_features(context, wish.name)
-        _ = await check_unused(context, wish.name)
+    _check(spec)
+    spec = replace(spec, endpoint=check_endpoint(spec.endpoint) if spec.endpoint else "")
+    known = next((row for row in await list_remotes(context) if row.name == spec.name), None)
+    if known is not None and not spec.endpoint:
+        spec = _stay(spec, known)
+    elif known is not None and spec.endpoint != known.endpoint:
+        await _require_unused_by_features(context, spec.name)
+        _ = await check_unused(context, spec.name)
     sealed = b""
-    if wish.source is KeySource.STORED:
+    if spec.source is KeySource.STORED:
         ring = context.keyring()
-        sealed = encrypt_remote_keys(ring, wish.name, secret_key=wish.secret_key, session_token=wish.session_token)
+        sealed = encrypt_remote_keys(ring, spec.name, secret_key=spec.secret_key, session_token=spec.session_token)
     command = SetRemote(
-        name=wish.name,
-        endpoint=wish.endpoint,
-        region=wish.region or AWS_REGION,
-        virtual_host=wish.virtual_host,
-        authority=wish.authority,
-        source=wish.source,
-        profile=wish.profile,
-        access_key=wish.access_key,
+        name=spec.name,
+        endpoint=spec.endpoint,
+        region=spec.region or AWS_REGION,
+        virtual_host=spec.virtual_host,
+        authority=spec.authority,
+        source=spec.source,
+        profile=spec.profile,
+        access_key=spec.access_key,
         sealed_keys=sealed,
         changed_by=by,
     )
     await propose(context, command, deadline=context.deadline())
-    _log.info("remote set", remote=wish.name, endpoint=command.endpoint or "AWS", by=by)
-    return await find_remote(context, wish.name)
+    _log.info("remote set", remote=spec.name, endpoint=command.endpoint or "AWS", by=by)
+    return await find_remote(context, spec.name)
 
 
 async def list_remotes(context: AdminContext) -> tuple[RemoteRow, ...]:
@@ -105,38 +105,38 @@ async def find_remote(context: AdminContext, name: str) -> RemoteRow:
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     """Raises NotFound, Conflict meta.remote_in_use, Busy."""
     await _require_unused_by_features(context, name)
-    depots = await check_unused(context, name)
+    remote_tiers = await check_unused(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
-    await forget_tiers(context, depots)
+    await forget_tiers(context, remote_tiers)
     for setting in settings_of(context.meta.view.topology(), name):
         _ = await context.meta.control(SetSetting(name=setting, value=""), deadline=context.deadline())
     _log.info("remote removed", remote=name, by=by)
 
 
-def _stay(wish: RemoteSpec, known: RemoteRow) -> RemoteSpec:
+def _stay(spec: RemoteSpec, known: RemoteRow) -> RemoteSpec:
     """The wish for the server that is known, reached as before but for what the wish says."""
     return replace(
-        wish,
+        spec,
         endpoint=known.endpoint,
-        region=wish.region or known.region,
-        virtual_host=wish.virtual_host or known.virtual_host,
-        authority=wish.authority or known.authority,
+        region=spec.region or known.region,
+        virtual_host=spec.virtual_host or known.virtual_host,
+        authority=spec.authority or known.authority,
     )
 
 
-def _check(wish: RemoteSpec) -> None:
-    if wish.region and _REGION.fullmatch(wish.region) is None:
-        raise InvalidArgument("remote.region", f"not a region: {wish.region[:40]!r}", hint="write it like eu-west-1")
-    stored = wish.source is KeySource.STORED
-    if stored and not (_KEY.fullmatch(wish.access_key) and _KEY.fullmatch(wish.secret_key)):
+def _check(spec: RemoteSpec) -> None:
+    if spec.region and _REGION.fullmatch(spec.region) is None:
+        raise InvalidArgument("remote.region", f"not a region: {spec.region[:40]!r}", hint="write it like eu-west-1")
+    stored = spec.source is KeySource.STORED
+    if stored and not (_KEY.fullmatch(spec.access_key) and _KEY.fullmatch(spec.secret_key)):
         raise InvalidArgument("remote.keys", "a remote needs an access key and its secret", hint="see --help")
-    if wish.session_token and _TOKEN.fullmatch(wish.session_token) is None:
+    if spec.session_token and _TOKEN.fullmatch(spec.session_token) is None:
         raise InvalidArgument("remote.keys", "the session token is none")
-    if not stored and (wish.access_key or wish.secret_key):
+    if not stored and (spec.access_key or spec.secret_key):
         raise InvalidArgument("remote.keys", "keys are stored, or come from the nodes: not both")
-    if (wish.source is KeySource.PROFILE) != bool(wish.profile):
+    if (spec.source is KeySource.PROFILE) != bool(spec.profile):
         raise InvalidArgument("remote.profile", "a profile is named where keys come from one of the nodes' profiles")
-    check_authority(wish.authority)
+    check_authority(spec.authority)
 
 
 def check_authority(authority: bytes) -> None:

@@ -90,7 +90,7 @@ def covers_job(scope: Sequence[str], job: JobRow) -> bool:
 
 
 def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
-    """Is asked once the job is found, because the seam sees only its name. Raises PermissionDenied access.scope."""
+    """Runs once the job is found, as the middleware sees only its name. Raises PermissionDenied access.scope."""
     if not covers_job(scope := scope_of(view, peer.name, peer.key), job):
         raise _outside(peer.name, scope)
 

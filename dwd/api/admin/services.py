@@ -29,6 +29,7 @@ BUILT_IN_SERVICES = (
         name="Admin",
         proto="admin",
         build="dwd.api.admin.rpc.servicer:AdminServicer",
+        builds=dict.fromkeys(("ClusterStatus", "NodeStatus"), "dwd.api.admin.rpc.status:StatusServicer"),
         access={
             "ClusterStatus": STATUS_OR_NODE,
             "NodeStatus": STATUS_OR_NODE,
@@ -328,7 +329,7 @@ BUILT_IN_SERVICES = (
     Service(
         name="Validation",
         proto="validation",
-        build="dwd.api.admin.rpc.validation:ValidationServicer",
+        build="dwd.api.admin.rpc.validation:validation_servicer",
         access={
             "ListFields": STATUS,
             "TestField": STATUS,

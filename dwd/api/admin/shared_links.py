@@ -26,7 +26,7 @@ from dwd.objects.s3client.core.requests import Keys, Request, Signer
 
 LINK_SECONDS_MAX = 7 * DAY_SECONDS
 """Signature Version 4 allows no more."""
-KEY_CHARACTERS_TOLD = 200
+KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
 """All revocations, including concurrent ones, must fit in the one page of records that gateways read."""
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
@@ -59,7 +59,7 @@ async def share(
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, place, keys, unix_seconds=now, lasts_seconds=seconds)
-    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_TOLD]!r} was made that lasts {format_duration(seconds)}"
+    text = f"a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r} was made that lasts {format_duration(seconds)}"
     text += f", with key {keys.access_key}; its id is {id_of(url)}"
     event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
     await record(context.meta, event, deadline=deadline)

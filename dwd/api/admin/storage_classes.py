@@ -65,7 +65,7 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
     some node could not read them there, and what stands in the way of storing, reading and deleting there.
     """
     _check_own(name)
-    depot = parse_remote_tier(text)
+    remote_tier = parse_remote_tier(text)
     await await_version(context, DEPOTS_VERSION)
     if context.meta.version(CONTROL_GROUP) < DEPOTS_VERSION:
         raise Conflict(
@@ -73,9 +73,9 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
             "some node runs a daemon that could not read blocks on remotes",
             hint="`dwctl node list` shows the versions; set the class once all nodes are upgraded",
         )
-    await context.depots.check(depot, deadline=context.deadline())
-    await _set(context, depot.scheme, str(depot))
-    await change(context, [parse_edit(CLASS_PLACES[name], depot.scheme)], by=by)
+    await context.depots.check(remote_tier, deadline=context.deadline())
+    await _set(context, remote_tier.scheme, str(remote_tier))
+    await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)
 
 
 async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
@@ -83,12 +83,12 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
     ceased to use one so lately that blocks may still be on their way.
     """
     topology = await _settings(context)
-    depots = {
+    remote_tiers = {
         row.name: row
         for row in topology.settings
         if is_remote_tier(row.name) and parse_remote_tier(row.value).remote == remote
     }
-    for scheme, row in depots.items():
+    for scheme, row in remote_tiers.items():
         used_by = [name for name in STORAGE_CLASSES if class_remote_tier(name, topology) == scheme]
         if used_by:
             raise Conflict(
@@ -111,12 +111,12 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
             raise Busy(
                 "meta.remote_in_use", f"blocks may still be on their way to {row.value}", hint="wait two minutes"
             )
-    return tuple(depots)
+    return tuple(remote_tiers)
 
 
-async def forget_tiers(context: AdminContext, depots: tuple[str, ...]) -> None:
+async def forget_tiers(context: AdminContext, remote_tiers: tuple[str, ...]) -> None:
     """Forgets the tiers of a remote that was removed."""
-    for scheme in depots:
+    for scheme in remote_tiers:
         await _set(context, scheme, "")
 
 

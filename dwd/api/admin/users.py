@@ -51,8 +51,8 @@ async def create_user(context: AdminContext, name: str, *, admin: bool) -> UserV
 async def set_user(context: AdminContext, name: str, *, enabled: bool | None) -> UserView:
     """Raises NotFound."""
     if enabled is not None:
-        standing = Standing.ENABLED if enabled else Standing.DISABLED
-        await context.meta.control(SetUserState(name=name, standing=standing), deadline=context.deadline())
+        status = Standing.ENABLED if enabled else Standing.DISABLED
+        await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())
     return await user_view(context, name)
 
 
@@ -95,8 +95,8 @@ async def create_access_key(context: AdminContext, user: str) -> AccessKey:
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
     """Raises NotFound."""
     if enabled is not None:
-        standing = Standing.ENABLED if enabled else Standing.DISABLED
-        command = SetAccessKeyState(access_key=access_key, standing=standing)
+        status = Standing.ENABLED if enabled else Standing.DISABLED
+        command = SetAccessKeyState(access_key=access_key, standing=status)
         await context.meta.control(command, deadline=context.deadline())
     answer = await context.meta.read(GetAccessKey(access_key=access_key), deadline=context.deadline())
     if answer.key is None:

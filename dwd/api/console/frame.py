@@ -37,7 +37,7 @@ class Frame:
 
     def __init__(self, renderer: Renderer, pages: Sequence[Page]) -> None:
         self._renderer = renderer
-        self._listed = [page for page in pages if page.section is not None]
+        self._listed = sorted((page for page in pages if page.section is not None), key=lambda page: page.rank)
         by_section = {one.value: [page for page in self._listed if page.section is one] for one in Section}
         self._menu = {heading: listed for heading, listed in by_section.items() if listed}
 

@@ -5,18 +5,11 @@ neither time at its start nor memory while nobody looks.
 from __future__ import annotations
 
 import asyncio
-from typing import Protocol
 
 from dwd.api.console.context import ConsoleContext
-from dwd.api.rest.mounts import MountRequest
+from dwd.api.rest.mounts import Mount, MountRequest
 from dwd.api.s3.exchange import Reply
 from dwd.runtime import lazy
-
-
-class _Site(Protocol):
-    async def answer(self, visit: MountRequest) -> Reply: ...
-
-    async def close(self) -> None: ...
 
 
 class Console:
@@ -25,21 +18,21 @@ class Console:
     def __init__(self, context: ConsoleContext) -> None:
         self._context = context
         self._loading = asyncio.Lock()
-        self._site: _Site | None = None
+        self._site: Mount | None = None
 
-    async def answer(self, visit: MountRequest) -> Reply:
+    async def answer(self, incoming: MountRequest) -> Reply:
         async with self._loading:
             if self._site is None:
                 self._site = await asyncio.to_thread(self._load)
-        return await self._site.answer(visit)
+        return await self._site.answer(incoming)
 
     async def close(self) -> None:
         """Ends the live streams, which would else hold up the listener's stop."""
         if self._site is not None:
             await self._site.close()
 
-    def _load(self) -> _Site:
-        site: _Site = lazy.load_now("dwd.api.console.site:Site")(
+    def _load(self) -> Mount:
+        site: Mount = lazy.load_now("dwd.api.console.site:Site")(
             self._context, lazy.load_now("dwd.api.console.pages.table:all_pages")()
         )
         return site

@@ -132,8 +132,11 @@ class Page:
     title: str
     """It may name variables of the address, like "Job {job}"."""
     template: str
+    """A file in templates/, of the console or beside a feature's pages. All share one namespace, as in static/."""
     section: Section | None = None
     """Where the menu lists it. A page that is not listed belongs to the one whose path begins its own."""
+    rank: int = 0
+    """The menu lists a higher rank later in its section. Equal ranks have the order of the features."""
     query: tuple[str, ...] = ()
     """The variables of the query that it reads."""
     load: Callable[[View], Awaitable[Values]] | None = None
@@ -141,6 +144,6 @@ class Page:
     parts: tuple[Part, ...] = ()
     actions: Mapping[str, Action] = field(default_factory=dict)
     """By the value of the field `action` in a form that is posted to the page's address."""
-    doors: tuple[TransferRoute, ...] = ()
+    transfers: tuple[TransferRoute, ...] = ()
     files: tuple[str, ...] = ()
     """Its own scripts and style sheets in static/."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
@@ -16,6 +17,7 @@ from markupsafe import Markup
 from dwd.api.console.formats import FILTERS, url, with_query
 from dwd.api.console.options import STATIC
 from dwd.api.console.page import Values
+from dwd.api.points import CONSOLE_PAGES
 from dwd.base.escaping import visible_lines
 from dwd.base.redundancy import single_copies
 
@@ -36,11 +38,14 @@ class Renderer:
     """Holds the templates and the static files. It reads files when it is made, so make it in a thread."""
 
     def __init__(self) -> None:
-        static = HERE / "static"
-        found = (path for path in static.rglob("*") if path.suffix in MEDIA_TYPES)
-        self.files = {path.relative_to(static).as_posix(): _read(path) for path in found}
+        self.files = {
+            path.relative_to(static).as_posix(): _read(path)
+            for static in folders("static")
+            for path in static.rglob("*")
+            if path.suffix in MEDIA_TYPES
+        }
         self._templates = Environment(
-            loader=FileSystemLoader(HERE / "templates"),
+            loader=FileSystemLoader(folders("templates")),
             autoescape=True,
             finalize=_shown,
             undefined=StrictUndefined,
@@ -64,6 +69,12 @@ class Renderer:
 
     def _address(self, name: str) -> str:
         return f"{STATIC}{name}?v={self.files[name].version}"
+
+
+def folders(name: str) -> list[Path]:
+    """Returns the console's folder of this name, and the one beside each module that adds pages."""
+    specs = (find_spec(one.reference.partition(":")[0]) for one in CONSOLE_PAGES.registered)
+    return [HERE / name, *(Path(spec.origin).with_name(name) for spec in specs if spec and spec.origin)]
 
 
 def _shown(value: object) -> object:

@@ -65,7 +65,7 @@ class Sessions:
         """Opens a session and returns the secret for its cookie. Raises Busy and PermissionDenied."""
         _ = self._role_of(peer)
         for session in list(self._open.values()):
-            _ = self._standing(session)
+            _ = self._status(session)
         own = [one for one in self._open.values() if str(one.peer) == str(peer)]
         if len(own) >= SESSIONS_PER_PERSON_MAX:
             self.end(min(own, key=lambda one: one.used), "you signed in too often elsewhere")
@@ -81,11 +81,11 @@ class Sessions:
     def find(self, secret: str) -> Session | None:
         """Returns the session of a cookie, if it is in force. This does not count as using it."""
         session = self._open.get(_digest(secret))
-        return session if session is not None and self._standing(session) is not None else None
+        return session if session is not None and self._status(session) is not None else None
 
     def role(self, session: Session) -> Role:
         """Tells what the session may do now. Raises Unauthenticated once it has ended."""
-        role = self._standing(session)
+        role = self._status(session)
         if role is None:
             raise Unauthenticated("console.ended", f"the session ended because {session.ended}", hint=SIGN_IN_AGAIN)
         return role
@@ -105,7 +105,7 @@ class Sessions:
         if self._open.pop(session.digest, None) is not None:
             _log.info("console session ended", who=str(session.peer), why=why)
 
-    def _standing(self, session: Session) -> Role | None:
+    def _status(self, session: Session) -> Role | None:
         """Returns the role of a session that is in force, and ends one that is not."""
         now = self._clock.monotonic()
         if session.ended:

@@ -15,6 +15,7 @@ from dataclasses import replace
 
 import structlog
 
+from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
@@ -27,7 +28,7 @@ from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.api.console.sign_in import SignIn
-from dwd.api.rest.core.problems import problem_of
+from dwd.api.rest.core.problems import problem_headers, problem_of
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
@@ -58,82 +59,84 @@ class Site:
         self._renderer = Renderer()
         self._frame = Frame(self._renderer, pages)
         self._middleware, self._role_of = context.middleware, context.role_of
-        self._api = Api(context.servicers, context.ensure_fresh, context.clock, context.middleware)
+        self._api = Api(AdminInvoker(context.servicers, context.middleware, context.ensure_fresh), context.clock)
         self._sign_in = SignIn(context.links, context.tokens, context.clock)
         self._refusals = Refusals("console")
         self.sessions = Sessions(
             context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
         )
         self.live = Live(self._frame.part, self.sessions, context.clock)
-        targets: list[tuple[str, Page | TransferRoute]] = [(door.method, door) for page in pages for door in page.doors]
+        targets: list[tuple[str, Page | TransferRoute]] = [
+            (route.method, route) for page in pages for route in page.transfers
+        ]
         targets += [(method, page) for page in pages for method in ("GET", "POST")]
         self._routes = [Route(method=method, template=Template(one.path), target=one) for method, one in targets]
 
-    async def answer(self, visit: MountRequest) -> Reply:
+    async def answer(self, incoming: MountRequest) -> Reply:
         """Answers any request. Every answer carries the headers that protect the browser."""
-        session = self._session_of(visit)
+        session = self._session_of(incoming)
         try:
-            self._admit(visit)
-            reply = await self._route(visit, session)
+            self._admit(incoming)
+            reply = await self._route(incoming, session)
         except Exception as error:  # noqa: BLE001 - whatever it is, this person gets a page that says so
-            reply = await self._refuse(visit, session, presentable(error))
+            reply = await self._refuse(incoming, session, presentable(error))
         return replace(reply, headers={**browsers.HEADERS, **reply.headers})
 
     async def close(self) -> None:
         await self.live.close()
 
-    def _session_of(self, visit: MountRequest) -> Session | None:
+    def _session_of(self, incoming: MountRequest) -> Session | None:
         """Two cookies in force mean that another port of this host has planted one, so neither counts."""
-        sent = browsers.cookies(visit.head.headers, browsers.cookie_name(self._options, secure=visit.secure))
+        sent = browsers.cookies(incoming.head.headers, browsers.cookie_name(self._options, secure=incoming.secure))
         found = {session for session in map(self.sessions.find, sent) if session is not None}
         return found.pop() if len(found) == 1 else None
 
-    def _admit(self, visit: MountRequest) -> None:
+    def _admit(self, incoming: MountRequest) -> None:
         try:
-            self._require_safe_way(visit)
+            self._require_safe_way(incoming)
         except DwError as error:
-            self._middleware.refuse(visit.request.next(VISIT, Effect.LOOK), error)
+            self._middleware.refuse(incoming.request.next(VISIT, Effect.LOOK), error)
             raise
 
-    def _require_safe_way(self, visit: MountRequest) -> None:
-        headers = visit.head.headers
-        browsers.require_host(headers.get("host", ""), self._options, secure=visit.secure)
-        if not visit.private and not visit.head.raw_path.startswith(STATIC):
+    def _require_safe_way(self, incoming: MountRequest) -> None:
+        headers = incoming.head.headers
+        browsers.require_host(headers.get("host", ""), self._options, secure=incoming.secure)
+        if not incoming.private and not incoming.head.raw_path.startswith(STATIC):
             hint = "set [tls] admin_certificate, or [rest] tls_proxy behind a proxy, or come through an SSH tunnel"
             raise PermissionDenied("console.tls_needed", "others could read this plain HTTP connection", hint=hint)
-        browsers.require_origin(visit.head.method, headers, secure=visit.secure)
+        browsers.require_origin(incoming.head.method, headers, secure=incoming.secure)
 
-    async def _route(self, visit: MountRequest, session: Session | None) -> Reply:
-        head = visit.head
+    async def _route(self, incoming: MountRequest, session: Session | None) -> Reply:
+        head = incoming.head
         path, reads = head.raw_path.removesuffix("/"), head.method in {"GET", "HEAD"}
         if reads and path.startswith(STATIC):
             return self._static(path.removeprefix(STATIC))
         if path == SIGN_IN:
-            return _html(await self._frame.sign_in(_own(head.query))) if reads else await self._begin(visit, session)
+            return _html(await self._frame.sign_in(_own(head.query))) if reads else await self._begin(incoming, session)
         if session is None:
             raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
-        visit.record.caller = str(session.peer)
-        await self._check(visit, session, reads=reads)
+        incoming.record.caller = str(session.peer)
+        await self._check(incoming, session, reads=reads)
         if path == LIVE and reads:
-            return await self._stream(visit, session, head.query.get("page", ""))
+            return await self._stream(incoming, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
             self._end(session, SIGNED_OUT)
-            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(visit, "")})
+            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **self._cookie(incoming, "")})
         self.sessions.touch(session)
-        target, view = self._find(visit, session, "GET" if reads else head.method, path, head.query)
+        target, view = self._find(incoming, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, TransferRoute):
-            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=visit.body), session)
-        return await self._show(target, view, session) if reads else await self._act(target, view, visit)
+            return await self._transfer(target, Transfer(view=view, headers=head.headers, body=incoming.body), session)
+        return await self._show(target, view, session) if reads else await self._act(target, view, incoming)
 
-    async def _check(self, visit: MountRequest, session: Session, *, reads: bool) -> None:
-        """Takes the visit itself through the seam. The calls that it leads to are requests of their own."""
-        identify(visit.request, session.peer, self.sessions.role(session))
-        action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(visit.head.raw_path.removesuffix("/"), VISIT)
-        request = visit.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
+    async def _check(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
+        """Takes the visit itself through the middleware. The calls that it leads to are requests of their own."""
+        identify(incoming.request, session.peer, self.sessions.role(session))
+        action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
+        request = incoming.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
 
         async def work() -> Reply:
             if not reads:
-                browsers.require_token(visit.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
+                browsers.require_token(incoming.head.headers.get(browsers.CSRF_HEADER, ""), session.csrf_token)
             if request.effect is Effect.LOOK:  # nobody is kept from signing out
                 await self._middleware.screen(request)
                 await self._middleware.admit(request)
@@ -142,16 +145,16 @@ class Site:
         _ = await run_request(self._middleware, request, work())
 
     def _find(
-        self, visit: MountRequest, session: Session, method: str, path: str, query: Mapping[str, str]
+        self, incoming: MountRequest, session: Session, method: str, path: str, query: Mapping[str, str]
     ) -> tuple[Page | TransferRoute, View]:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 asked = {name: query[name] for name in route.target.query if query.get(name)}
-                return route.target, self._view(visit.request, session, path, asked | variables)
+                return route.target, self._view(incoming.request, session, path, asked | variables)
         raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
 
-    def _view(self, visit: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
-        role, api = self.sessions.role(session), self._api.during(visit)
+    def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+        role, api = self.sessions.role(session), self._api.during(incoming)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
     def _static(self, name: str) -> Reply:
@@ -160,9 +163,9 @@ class Site:
         headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
         return Reply(headers=headers, body=file.content)
 
-    async def _begin(self, visit: MountRequest, before: Session | None) -> Reply:
-        form = await _form(visit)
-        request = visit.request.next("SignIn", Effect.SIGN_IN)
+    async def _begin(self, incoming: MountRequest, before: Session | None) -> Reply:
+        form = await _form(incoming)
+        request = incoming.request.next("SignIn", Effect.SIGN_IN)
         request.credential = id_of(form["key"].strip()) or ""
 
         async def work() -> Reply:
@@ -171,13 +174,13 @@ class Site:
             identify(request, peer, self._role_of(peer))
             await self._middleware.admit(request)
             secret = self.sessions.begin(peer, name)
-            return Reply(status=303, headers={"Location": _own(form), **self._cookie(visit, secret)})
+            return Reply(status=303, headers={"Location": _own(form), **self._cookie(incoming, secret)})
 
         try:
             reply = await run_request(self._middleware, request, work())
         except DwError as error:
             self._refusals.note(error, caller=request.address, request=request.id)
-            return _failed(visit, error, await self._frame.sign_in(_own(form), error))
+            return _failed(incoming, error, await self._frame.sign_in(_own(form), error))
         if before is not None:
             self._end(before, "this browser signed in anew")
         return reply
@@ -186,9 +189,9 @@ class Site:
         self.sessions.end(session, why)
         self.live.stir()
 
-    def _cookie(self, visit: MountRequest, secret: str) -> dict[str, str]:
-        name = browsers.cookie_name(self._options, secure=visit.secure)
-        return browsers.set_cookie(name, secret, secure=visit.secure)
+    def _cookie(self, incoming: MountRequest, secret: str) -> dict[str, str]:
+        name = browsers.cookie_name(self._options, secure=incoming.secure)
+        return browsers.set_cookie(name, secret, secure=incoming.secure)
 
     async def _show(self, page: Page, view: View, session: Session) -> Reply:
         values = await loaded(page.load(view)) if page.load is not None else {}
@@ -197,17 +200,17 @@ class Site:
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
         return _html(await self._frame.page(page, view, session, values, by_name))
 
-    async def _stream(self, visit: MountRequest, session: Session, address: str) -> Reply:
+    async def _stream(self, incoming: MountRequest, session: Session, address: str) -> Reply:
         path, _, query = address.partition("?")
-        page, view = self._find(visit, session, "GET", path, dict(reversed(parse_query(query))))
+        page, view = self._find(incoming, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, TransferRoute):
             raise NotFound("console.no_page", "there is no such page", hint="choose one from the menu")
         events = self.live.events(session, view, _parts(page))
         await anext(events)
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
-    async def _act(self, page: Page, view: View, visit: MountRequest) -> Reply:
-        form = await _form(visit)
+    async def _act(self, page: Page, view: View, incoming: MountRequest) -> Reply:
+        form = await _form(incoming)
         if (action := page.actions.get(form["action"])) is None:
             raise InvalidArgument("console.no_action", "this page has no such action", hint="load it again")
         try:
@@ -218,13 +221,13 @@ class Site:
         answer = {"message": done.message, "go_to": done.go_to}
         return Reply(headers={"Content-Type": "application/json"}, body=json.dumps(answer).encode())
 
-    async def _transfer(self, door: TransferRoute, transfer: Transfer, session: Session) -> Reply:
-        reply = await door.handle(transfer)
+    async def _transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
+        reply = await route.handle(transfer)
         if reply.stream is not None:
             stream = self._while_allowed(reply.stream, session)
             _ = await anext(stream)
             reply = replace(reply, stream=stream)
-        if door.method != "GET":
+        if route.method != "GET":
             self._changed()
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
 
@@ -240,23 +243,23 @@ class Site:
         self._api.forget()
         self.live.refresh()
 
-    async def _refuse(self, visit: MountRequest, session: Session | None, error: DwError) -> Reply:
+    async def _refuse(self, incoming: MountRequest, session: Session | None, error: DwError) -> Reply:
         """Scripts get the failure as JSON, and people as a page."""
-        head = visit.head
+        head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
             message = " ".join(filter(None, map(sentence, (error.message, error.hint))))
-            return _failed(visit, error, json.dumps({"message": message, "code": error.code}), "application/json")
+            return _failed(incoming, error, json.dumps({"message": message, "code": error.code}), "application/json")
         if isinstance(error, Unauthenticated):
             asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
-        trusted = session is not None and not session.ended and visit.record.caller
+        trusted = session is not None and not session.ended and incoming.record.caller
         viewer = (
-            (session, self._view(visit.request, session, head.raw_path, {}))
+            (session, self._view(incoming.request, session, head.raw_path, {}))
             if trusted and session is not None
             else None
         )
-        title = problem_of(error, "", for_operator=True).title
-        return _failed(visit, error, await self._frame.error(error, title, viewer))
+        title = problem_of(error, "", for_operator=True)["title"]
+        return _failed(incoming, error, await self._frame.error(error, title, viewer))
 
 
 def _parts(page: Page) -> list[tuple[Page, Part]]:
@@ -273,19 +276,19 @@ def _html(page: str) -> Reply:
     return Reply(headers={"Content-Type": HTML}, body=page.encode(errors="replace"))
 
 
-def _failed(visit: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
-    visit.record.error = error.code
-    problem = problem_of(error, visit.record.request_id, for_operator=True)
-    headers = {**problem.headers(), "Content-Type": media_type}
-    return Reply(status=problem.status, headers=headers, body=body.encode(errors="replace"))
+def _failed(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
+    incoming.record.error = error.code
+    problem = problem_of(error, incoming.record.request_id, for_operator=True)
+    headers = {**problem_headers(problem), "Content-Type": media_type}
+    return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
 
 
-async def _form(visit: MountRequest) -> Arguments:
+async def _form(incoming: MountRequest) -> Arguments:
     """Reads the fields of a form. Raises InvalidArgument."""
     data = bytearray()
     try:
         async with asyncio.timeout(FORM_SECONDS):
-            while len(data) <= FORM_BYTES_MAX and (piece := await visit.body.read()):
+            while len(data) <= FORM_BYTES_MAX and (piece := await incoming.body.read()):
                 data += piece
     except TimeoutError:
         raise InvalidArgument("rest.request_timeout", "the form came too slowly") from None

@@ -41,6 +41,8 @@ class Service:
     build: str
     access: Mapping[str, Access]
     """Who may call each method. Nobody may call one that is missing."""
+    builds: Mapping[str, str] = field(default_factory=dict)
+    """Lighter servicers for single methods. A call of such a method does not load `build`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,6 +121,15 @@ class Feature:
     settings: tuple[AnySetting, ...] = ()
     admin_only: tuple[str, ...] = ()
     """Only admins change the settings, and pause the workers, whose names begin so."""
+    audited_fields: str = ""
+    """Text fields of its requests, separated by spaces, that the audit log may hold besides the common ones.
+
+    A name applies to all services, so it must be one that holds no secret anywhere.
+    """
+    audited_arguments: str = ""
+    """The same for the arguments of its jobs."""
+    declared_fields: tuple[str, ...] = ()
+    """Names one field in each module that declares some. `dwctl validate` loads these modules."""
     extensions: tuple[Extension, ...] = ()
     start: str = ""
     """Runs before the node listens. It installs what has to apply from the first request on."""

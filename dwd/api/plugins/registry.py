@@ -19,6 +19,10 @@ REGISTERED: dict[str, Feature] = {}
 SERVICES: dict[str, Service] = {}
 METHODS: dict[str, Access] = {}
 """The keys are the paths that gRPC uses."""
+BUILDS: dict[str, str] = {}
+"""The factory of each servicer, by its service, or by a method such as "Admin/NodeStatus"."""
+AUDITED_FIELDS: set[str] = set()
+AUDITED_JOB_ARGUMENTS: set[str] = set()
 JOBS: dict[str, JobSpec] = {}
 CATALOGUE: dict[str, AnySetting] = {}
 """The cluster settings, sorted by name."""
@@ -33,7 +37,11 @@ def register(*features: Feature) -> None:
         _add(SERVICES, feature.services)
         _add(JOBS, feature.jobs)
         _add(CATALOGUE, feature.settings)
+        AUDITED_FIELDS.update(feature.audited_fields.split())
+        AUDITED_JOB_ARGUMENTS.update(feature.audited_arguments.split())
         for service in feature.services:
+            BUILDS[service.name] = service.build
+            BUILDS.update((f"{service.name}/{method}", build) for method, build in service.builds.items())
             METHODS.update((f"{PREFIX}{service.name}/{method}", one) for method, one in service.access.items())
         for extension in feature.extensions:
             extension.point.registered.append(extension)

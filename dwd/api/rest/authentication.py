@@ -82,7 +82,7 @@ class Authenticator:
         row, user = await self._tokens.find(principal.peer.name, fresh=True)
         if row is None or (row.user and (user is None or user.admin != principal.caller.admin)):
             raise Unauthenticated("rest.revoked_token", f"the token {principal.peer.name} or its user has changed")
-        _require_standing(row, user, self._clock.unix_ms())
+        _require_enabled(row, user, self._clock.unix_ms())
 
 
 def read_authorization(header: str) -> tuple[str, str]:
@@ -100,11 +100,11 @@ def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, n
     """Returns the row if `word` is its secret and it is neither revoked nor expired. Raises Unauthenticated."""
     if row is None or not is_word_of(word, row.digest):
         raise Unauthenticated(UNKNOWN_TOKEN, "the token is not known to this cluster")
-    _require_standing(row, user, now_ms)
+    _require_enabled(row, user, now_ms)
     return row
 
 
-def _require_standing(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> None:
+def _require_enabled(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> None:
     if row.standing is not Standing.ENABLED or (user is not None and user.standing is not Standing.ENABLED):
         raise Unauthenticated("rest.revoked_token", f"the token {row.token} was revoked, or its user disabled")
     if row.expires_unix_ms <= now_ms:

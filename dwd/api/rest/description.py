@@ -1,4 +1,4 @@
-"""GET /api/v1/openapi.json: the API's own description, for people, tools and generators of clients."""
+"""Assembles the REST API, and its OpenAPI description at GET /api/v1/openapi.json."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ from collections.abc import Iterable, Mapping
 from functools import cache
 from types import MappingProxyType
 
+from dwd.api.admin.rpc.invoker import AdminInvoker
+from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.rest.core.openapi import PATH, describe
 from dwd.api.rest.core.operations import JSON, Answer, Content, Operation
 from dwd.api.rest.core.problems import encode
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange
+from dwd.api.rest.rpc.table import admin_endpoints, admin_tags
 from dwd.api.s3.exchange import Reply
+from dwd.base.version import VERSION
 
 NO_TAGS: Mapping[str, str] = MappingProxyType({})
 OPERATION = Operation(
@@ -22,6 +26,12 @@ OPERATION = Operation(
     summary="This description",
     answers={200: Answer("An OpenAPI document.", Content(schema={"type": "object"}))},
 )
+
+
+def all_endpoints(invoker: AdminInvoker, added: Iterable[Endpoint], probes: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
+    """Builds the schemas of all services, so call it in a thread."""
+    endpoints = (*ENDPOINTS, *added, *admin_endpoints(invoker), *probes)
+    return (*endpoints, description(endpoints, VERSION, admin_tags()))
 
 
 def description(endpoints: Iterable[Endpoint], version: str, tags: Mapping[str, str] = NO_TAGS) -> Endpoint:

@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from dwd.api.rest.core.digests import content_sha256
-from dwd.api.rest.core.models import RequestBody
 from dwd.api.rest.core.operations import JSON, Operation
 from dwd.api.rest.core.problems import encode
 from dwd.api.rest.options import RestOptions
@@ -32,6 +31,9 @@ from dwd.objects.values import Caller
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.turns import in_turns
 
+if TYPE_CHECKING:
+    from dwd.api.rest.core.models import RequestBody
+
 IDEMPOTENCY_CHARACTERS_MAX = 255
 IDEMPOTENCY_KEY = declare(
     TextField(
@@ -44,7 +46,7 @@ IDEMPOTENCY_KEY = declare(
 JSON_DEPTH_MAX = 16
 JSON_VALUES_MAX = 4_000
 """What is made of them is made in one go, which takes some milliseconds."""
-WishT = TypeVar("WishT", bound=RequestBody)
+BodyT = TypeVar("BodyT", bound="RequestBody")
 _OF_BODY = ("content-length", "transfer-encoding", "content-md5")
 """Headers that say something of the body."""
 
@@ -117,7 +119,7 @@ class Exchange:
                 "rest.no_user", "an operator's token acts as no user", hint="use a token of the role writer"
             )
 
-    async def document(self, model: type[WishT], bytes_max: int) -> WishT:
+    async def document(self, model: type[BodyT], bytes_max: int) -> BodyT:
         """The JSON body. Raises InvalidArgument rest.bad_body, and what `json_object` does."""
         return model.parse(await self.json_object(bytes_max))
 
@@ -138,11 +140,11 @@ class Exchange:
     def body(self) -> UploadBody:
         """The body, to be read at most once. Raises InvalidArgument when its head already cannot hold."""
         headers = self.head.headers
-        told = {name: headers[name] for name in _OF_BODY if name in headers}
+        kept = {name: headers[name] for name in _OF_BODY if name in headers}
         options = self.context.options
         return UploadBody(
             self.source,
-            plan_payload(told, content_sha256(headers.get("content-digest")) or UNSIGNED_PAYLOAD),
+            plan_payload(kept, content_sha256(headers.get("content-digest")) or UNSIGNED_PAYLOAD),
             None,
             self.context.executor,
             filling=self.context.filling,

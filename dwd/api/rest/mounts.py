@@ -20,7 +20,7 @@ class MountRequest:
     body: BodySource
     record: AccessRecord
     request: Request
-    """It says where the visit comes from. The mount takes it through the seam."""
+    """It says where the visit comes from. The mount takes it through the middleware."""
     secure: bool
     """It came over TLS, to this listener or to a proxy in front of it."""
     private: bool
@@ -30,7 +30,7 @@ class MountRequest:
 class Mount(Protocol):
     """What answers below one path."""
 
-    async def answer(self, visit: MountRequest) -> Reply: ...
+    async def answer(self, incoming: MountRequest) -> Reply: ...
 
     async def close(self) -> None:
         """Ends the answers that would never end by themselves."""

@@ -27,5 +27,5 @@ class Principal:
 
     @property
     def who(self) -> str:
-        """To the seam and the audit trail."""
+        """To the middleware and the audit trail."""
         return str(self.peer) if self.is_operator else f"user/{self.caller.user}"

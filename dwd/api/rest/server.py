@@ -9,16 +9,16 @@ Invariants: every answer carries X-Request-Id; a failure is a problem document; 
 
 from __future__ import annotations
 
+import asyncio
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from aiohttp import web
 
 from dwd.api.rest import telemetry
 from dwd.api.rest.authentication import Authenticator
-from dwd.api.rest.blobs.metadata import TAG as BLOBS
-from dwd.api.rest.core.operations import Operation
-from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.operations import BLOBS, Operation
+from dwd.api.rest.core.problems import encode, problem_headers, problem_of
 from dwd.api.rest.core.routing import Route, Router
 from dwd.api.rest.exchange import Endpoint, Exchange, RestContext
 from dwd.api.rest.mounts import Mount, MountRequest, host_name
@@ -65,24 +65,29 @@ _CLASSES: Classes = {
 
 
 class RestServer:
-    """One listener. `start` and `stop` are called once each, on the same event loop."""
+    """One listener. `start` and `stop` are called once each, on the same event loop.
+
+    It starts with `probes` alone. The first request for another path awaits `load`, which returns all endpoints.
+    """
 
     def __init__(
         self,
-        endpoints: Sequence[Endpoint],
+        probes: Sequence[Endpoint],
+        load: Callable[[], Awaitable[Sequence[Endpoint]]],
         objects: Objects,
         authenticator: Authenticator,
         clock: Clock,
         options: RestOptions | None = None,
+        *,
         middleware: Middleware | None = None,
         meter: SloMeter | None = None,
     ) -> None:
         self._options = options or RestOptions()
         self._clock = clock
         self._authenticator = authenticator
-        self._router = Router(
-            Route(method=one.operation.method, template=one.operation.path, target=one) for one in endpoints
-        )
+        self._route(probes)
+        self._probe_paths = frozenset(one.operation.path.text for one in probes)
+        self._load, self._loading, self._is_loaded = load, asyncio.Lock(), False
         self._rates = Rates(self._options.rate)
         self._context = RestContext(
             objects=objects,
@@ -98,7 +103,6 @@ class RestServer:
         self._stopping = False
         self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
-        self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Says whether the node is failed over. Operators are served all the same."""
         self.clients: set[str] = set()
@@ -106,7 +110,7 @@ class RestServer:
         self.mounts: dict[str, Mount] = {}
         """Who answers below each first segment of a path, like "/ui"."""
         self.port = self._options.port
-        self._gate = ConnectionLimiter("admin", self._options.gate, clock)
+        self._limiter = ConnectionLimiter("admin", self._options.gate, clock)
         self._refusals = Refusals("rest")
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
@@ -116,7 +120,7 @@ class RestServer:
         options = self._options
         self._http = HttpServer(self._serve, self._malformed, _LIMITS, cancels=True)
         listener = Listener(
-            self._gate, self._http.protocol, host=options.host, port=options.port, clock=self._clock, tls=options.tls
+            self._limiter, self._http.protocol, host=options.host, port=options.port, clock=self._clock, tls=options.tls
         )
         try:
             self.port = await listener.start()
@@ -134,15 +138,27 @@ class RestServer:
         self._stopping, began = True, self._clock.monotonic()
 
         def is_late() -> bool:
-            patience = grace_seconds if self.clients else min(grace_seconds, STOP_SECONDS)
-            return self._clock.monotonic() - began >= patience
+            wait_seconds = grace_seconds if self.clients else min(grace_seconds, STOP_SECONDS)
+            return self._clock.monotonic() - began >= wait_seconds
 
         for mount in self.mounts.values():
             await mount.close()
         if self._listener is not None and self._http is not None:
-            await drain(self._listener, self._gate, self._http, self._clock, is_late=is_late)
+            await drain(self._listener, self._limiter, self._http, self._clock, is_late=is_late)
         if self._context.executor is not None:
             self._context.executor.shutdown(wait=False, cancel_futures=True)
+
+    def _route(self, endpoints: Sequence[Endpoint]) -> None:
+        self._router = Router(
+            Route(method=one.operation.method, template=one.operation.path, target=one) for one in endpoints
+        )
+        self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
+
+    async def _load_endpoints(self) -> None:
+        async with self._loading:
+            if not self._is_loaded:
+                self._route(await self._load())
+                self._is_loaded = True
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
@@ -177,7 +193,9 @@ class RestServer:
         try:
             path, query = split_target(request.raw_path)
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
-                return await mount.answer(self._visit(request, headers, body, record))
+                return await mount.answer(self._mount_request(request, headers, body, record))
+            if not self._is_loaded and path not in self._probe_paths:
+                await self._load_endpoints()
             endpoint, variables = self._router.find(request.method, path)
             record.operation, record.bucket = endpoint.operation.name, variables.get("bucket", "")
             self._admit(endpoint, record)
@@ -247,9 +265,9 @@ class RestServer:
             for_operator = principal is not None and principal.is_operator
             return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in head.headers)
 
-    def _request(self, door: Interface, head: RequestHead, record: AccessRecord) -> Request:
+    def _request(self, interface: Interface, head: RequestHead, record: AccessRecord) -> Request:
         return Request(
-            door=door,
+            door=interface,
             id=record.request_id,
             address=record.sender.address,
             tls_version=record.sender.tls_version,
@@ -265,7 +283,7 @@ class RestServer:
             not self._options.tls_proxy and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
         )
 
-    def _visit(
+    def _mount_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> MountRequest:
         record.operation = "console"
@@ -325,7 +343,7 @@ class RestServer:
         problem = problem_of(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
         record.error = error.code
         self._refusals.note(error, caller=record.caller, request=record.request_id)
-        return Reply(status=problem.status, headers=problem.headers(), body=encode(problem.model_dump()))
+        return Reply(status=problem["status"], headers=problem_headers(problem), body=encode(problem))
 
     def _failed(self, error: Exception, record: AccessRecord) -> Reply:
         gateway_telemetry.failed(record.request_id, error)

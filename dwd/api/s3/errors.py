@@ -197,7 +197,7 @@ def error_document(error: DwError, answer: S3Error, *, resource: str, request_id
         content += [
             element(_FIELD_NAMES.get(name) or _camel(name), value)
             for name, value in error.fields.items()
-            if not isinstance(value, float) and name not in _TOLD_IN_HEADERS
+            if not isinstance(value, float) and name not in _IN_HEADERS
         ]
     content += [element("Resource", mask_card_numbers(resource))]
     content += [element("RequestId", request_id), element("HostId", request_id)]
@@ -219,7 +219,7 @@ def error_headers(error: DwError, answer: S3Error) -> dict[str, str]:
     return {}
 
 
-_TOLD_IN_HEADERS = frozenset({"location", "marker", "retry_after_seconds", "version"})
+_IN_HEADERS = frozenset({"location", "marker", "retry_after_seconds", "version"})
 _FIELD_NAMES = {"bucket": "BucketName", "size": "ActualObjectSize"}
 
 

@@ -87,7 +87,7 @@ class IdleTimeout:
         self._taken = taken
         self._seconds = idle_seconds
         self._limit = asyncio.timeout(None)
-        self._seen = -1
+        self._last_taken = -1
         self._looks_in_vain = 0
 
     async def __aenter__(self) -> None:
@@ -104,8 +104,8 @@ class IdleTimeout:
 
     def _look(self) -> None:
         taken = self._taken()
-        self._looks_in_vain = self._looks_in_vain + 1 if taken == self._seen else 0
-        self._seen = taken
+        self._looks_in_vain = self._looks_in_vain + 1 if taken == self._last_taken else 0
+        self._last_taken = taken
         if self._looks_in_vain < 2:
             self._look_later()
         else:

@@ -1,7 +1,7 @@
 """The S3 listener: HTTP by aiohttp's low-level server, everything else ours.
 
 A request is served in this order: admit (else SlowDown, before its body is read), parse, route, verify
-its signature, ask the seam, handle, answer. A client that asked for `100 Continue` gets it when its body is first
+its signature, ask the middleware, handle, answer. A client that asked for `100 Continue` gets it when its body is first
 wanted, thus only after it was admitted and authenticated.
 
 Invariants: every answer carries x-amz-request-id; a connection is kept only when the bytes of the next request can be
@@ -107,7 +107,7 @@ class S3Server:
         """Counts the requests against the SLOs."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
-        self._gate = ConnectionLimiter("s3", self._options.gate, clock)
+        self._limiter = ConnectionLimiter("s3", self._options.gate, clock)
         self._refusals = Refusals("s3")
         self._rates = Rates(self._options.rate) if self._options.rate else None
         self.logs = AccessLogs(
@@ -141,7 +141,7 @@ class S3Server:
         )
         self._http = HttpServer(self._serve, self._malformed, limits)
         listener = Listener(
-            self._gate,
+            self._limiter,
             self._http.protocol,
             host=options.host,
             port=options.port,
@@ -160,7 +160,7 @@ class S3Server:
         self.keeps_connections, clock = False, self._clock
         if self._listener is not None and self._http is not None:
             cut_at = clock.monotonic() + grace_seconds
-            await drain(self._listener, self._gate, self._http, clock, is_late=lambda: clock.monotonic() >= cut_at)
+            await drain(self._listener, self._limiter, self._http, clock, is_late=lambda: clock.monotonic() >= cut_at)
         if self._main_server is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(LAST_LOGS_SECONDS):

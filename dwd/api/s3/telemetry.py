@@ -111,7 +111,7 @@ def failed(request_id: str, error: BaseException) -> None:
     _LOG.error("request failed", request_id=request_id, exc_info=error)
 
 
-def exemplar_of(record: AccessRecord, door: str, seconds: float, clock: Clock) -> Exemplar | None:
+def exemplar_of(record: AccessRecord, interface: str, seconds: float, clock: Clock) -> Exemplar | None:
     """Ends the request's trace. While tracing is on, only requests whose traces are kept become exemplars."""
     if record.trace is None:
         return Exemplar(seconds, clock.unix_ms(), record.request_id, "")
@@ -127,7 +127,7 @@ def exemplar_of(record: AccessRecord, door: str, seconds: float, clock: Clock) -
     broken_off = record.status < 400 and record.error
     trace_id = sampling.end_request(
         record.trace,
-        f"{door}.{record.operation}",
+        f"{interface}.{record.operation}",
         attributes,
         request_id=record.request_id,
         error="gateway.aborted" if broken_off else record.error if record.status >= 500 else "",

@@ -11,13 +11,12 @@ The nodes keep their votes and their data throughout, so nothing is copied. Canc
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Literal
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
@@ -29,6 +28,7 @@ from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
 from dwd.meta.core.control.lookup import node_named, zone_named
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.runtime.concurrency import fan_out
 
 LEAVE, HAND_OVER, STOP = "leave the load balancers", "hand over what it leads", "stop client traffic"
 OPEN, HAND_BACK = "let clients in", "hand leaderships back"
@@ -184,19 +184,9 @@ class DomainFailover:
         """Returns the nodes that are up and have not said that their last client is gone."""
         going = frozenset(details.nodes)
         rows = (row for row in self._survey.meta.view.topology().nodes if row.node in going)
-        left, busy = iter([row for row in rows if row.liveness is Liveness.UP]), []
-
-        async def ask() -> None:
-            for row in left:
-                try:
-                    idle = await self._parts.traffic.requests_left(row.node) == 0
-                except DwError:
-                    idle = False
-                if not idle:
-                    busy.append(row.name)
-
-        await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
-        return sorted(busy)
+        up = {row.node: row.name for row in rows if row.liveness is Liveness.UP}
+        requests = await fan_out(up, self._parts.traffic.requests_left, at_once=ASKED_AT_ONCE)
+        return sorted(name for node, name in up.items() if requests.get(node) != 0)
 
     async def _preflight(self, details: Details) -> Preflight:
         picture = await self._parts.assessor.picture()

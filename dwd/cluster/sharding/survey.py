@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Iterable, Sequence
-from contextlib import suppress
 from typing import Protocol
 
-from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId
 from dwd.cluster.sharding.core.facts import Report, ShardFacts, combined
 from dwd.cluster.sharding.core.keys import KeyLoad, summed
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.ports import JobView
+from dwd.runtime.concurrency import fan_out
 
 ASKED_AT_ONCE = 32
 
@@ -50,12 +48,7 @@ class ShardSurvey:
     async def _ask(self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool) -> list[Report]:
         up = {row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP}
         asked = sorted(up if among is None else up.intersection(among))
-        nodes, reports = iter(asked), list[Report]()
-
-        async def ask() -> None:
-            for node in nodes:
-                with suppress(DwError):
-                    reports.extend(await self._reporters.tell(node, groups, keys=keys))
-
-        await asyncio.gather(*(ask() for _ in range(min(len(asked), ASKED_AT_ONCE))))
-        return reports
+        answers = await fan_out(
+            asked, lambda node: self._reporters.tell(node, groups, keys=keys), at_once=ASKED_AT_ONCE
+        )
+        return [report for reports in answers.values() for report in reports]

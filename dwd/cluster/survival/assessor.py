@@ -7,11 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
-from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
@@ -22,6 +20,7 @@ from dwd.meta.core import absences
 from dwd.meta.core.command_versions import too_early
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetCounts, GetHoldings, Holding
+from dwd.runtime.concurrency import fan_out
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -99,16 +98,8 @@ class Assessor:
 
     async def _each(self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
         """Returns the answers that came in time."""
-        deadline, left = self._clock.monotonic() + ASK_SECONDS, iter(things)
-        found: dict[K, T] = {}
-
-        async def work() -> None:
-            for thing in left:
-                with suppress(DwError):
-                    found[thing] = await ask(thing, deadline)
-
-        await asyncio.gather(*(work() for _ in range(min(ASKED_AT_ONCE, len(things)))))
-        return found
+        deadline = self._clock.monotonic() + ASK_SECONDS
+        return await fan_out(things, lambda thing: ask(thing, deadline), at_once=ASKED_AT_ONCE)
 
 
 def _judged(picture: SurvivalSnapshot, aims: Sequence[BucketGoal]) -> list[tuple[BucketGoal, GoalStatus]]:

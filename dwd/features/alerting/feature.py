@@ -61,4 +61,6 @@ FEATURE = Feature(
         EXPLAINERS.add("dwd.features.alerting.why:FINDERS"),
         CONSOLE_PAGES.add("dwd.features.alerting.pages:PAGES"),
     ),
+    audited_fields="channel channels comment group_by ids matchers names networks priorities recipients "
+    "schedules sender severities severity tags teams",
 )

@@ -59,4 +59,6 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.audit.pages:PAGES"),
         ALERT_RULES.add("dwd.features.audit.alerts:SECTIONS"),
     ),
+    audited_fields="address credential format index networks outcome place request_id target_prefix",
+    declared_fields=("dwd.features.audit.retention.anchors.registry:_NAME",),
 )

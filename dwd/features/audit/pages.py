@@ -84,10 +84,11 @@ PAGES = (
         title="Audit",
         template="audit.html",
         section=Section.OPERATE,
+        rank=1,
         query=(*FILTERS, "cursor"),
         load=_records,
         parts=(Part(name="status", load=_status, seconds=None),),
-        doors=(TransferRoute(method="GET", path="/ui/audit/export", handle=_export, query=(*FILTERS, "format")),),
+        transfers=(TransferRoute(method="GET", path="/ui/audit/export", handle=_export, query=(*FILTERS, "format")),),
         files=("pages.css",),
     ),
     Page(
@@ -95,7 +96,7 @@ PAGES = (
         title="Record {record}",
         template="audit_record.html",
         load=_record,
-        doors=(TransferRoute(method="GET", path="/ui/audit/records/{record}/proof", handle=_proof),),
+        transfers=(TransferRoute(method="GET", path="/ui/audit/records/{record}/proof", handle=_proof),),
         files=("pages.css",),
     ),
 )

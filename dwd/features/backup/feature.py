@@ -83,4 +83,6 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.backup.pages:PAGES"),
         ALERT_RULES.add("dwd.features.backup.alerts:SECTIONS"),
     ),
+    audited_fields="add add_escrows backup cron escrows location recipients remove repo work",
+    audited_arguments="connect depth discard forget fresh hold overwrite prefix_map rpo target",
 )

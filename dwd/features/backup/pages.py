@@ -97,7 +97,7 @@ PAGES = (
         title="Drill {drill}",
         template="drill.html",
         load=_report,
-        doors=(
+        transfers=(
             TransferRoute(
                 method="GET", path="/ui/backups/drills/{drill}/report", query=("format",), handle=_report_file
             ),

@@ -124,4 +124,7 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.compliance.pages:PAGES"),
         ALERT_RULES.add("dwd.features.compliance.alerts:SECTIONS"),
     ),
+    audited_fields="framework note person purpose severity",
+    audited_arguments="class",
+    declared_fields=("dwd.features.compliance.enforcement.grant_store:PERSON",),
 )

@@ -99,6 +99,7 @@ PAGES = (
         title="Compliance",
         template="compliance.html",
         section=Section.OPERATE,
+        rank=1,
         parts=(
             Part(name="frameworks", load=_frameworks, seconds=30),
             Part(name="incidents", load=_incidents, seconds=30),
@@ -112,7 +113,7 @@ PAGES = (
         template="controls.html",
         load=_framework_page,
         parts=(Part(name="controls", load=_controls, seconds=30),),
-        doors=(
+        transfers=(
             TransferRoute(method="GET", path=f"{_FRAMEWORK}/report", query=("format", "from", "to"), handle=_report),
         ),
     ),

@@ -29,4 +29,5 @@ FEATURE = Feature(
             },
         ),
     ),
+    audited_fields="part",
 )

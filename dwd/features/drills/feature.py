@@ -36,4 +36,6 @@ FEATURE = Feature(
         WorkerSpec("dr.drill_janitor", "dwd.features.drills.wiring:workers"),
         WorkerSpec("drill.watch", "dwd.features.drills.wiring:workers"),
     ),
+    audited_fields="cron format scenario",
+    audited_arguments="rpo rto scenario timeout",
 )

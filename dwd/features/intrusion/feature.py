@@ -37,4 +37,5 @@ FEATURE = Feature(
     ),
     settings=SETTINGS,
     admin_only=("security.",),
+    audited_fields="address comment credential detector detectors target",
 )

@@ -40,4 +40,6 @@ FEATURE = Feature(
         JobSpec("runbook.run", RUNNING, _JOBS, endless=True, check_change="dwd.features.runbooks.wiring:check_change"),
     ),
     extensions=(CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES"),),
+    audited_fields="step",
+    audited_arguments="order runbook",
 )

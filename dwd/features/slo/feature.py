@@ -36,4 +36,5 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.slo.pages:PAGES"),
         ALERT_RULES.add("dwd.features.slo.alerts:SECTIONS"),
     ),
+    audited_fields="format",
 )

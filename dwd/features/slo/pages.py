@@ -75,7 +75,9 @@ PAGES = (
         query=("month",),
         load=_page,
         parts=(Part(name="objectives", load=_objectives), Part(name="reports", load=_reports, seconds=None)),
-        doors=(TransferRoute(method="GET", path=f"{ROOT}/slos/reports/{{month}}", query=("format",), handle=_report),),
+        transfers=(
+            TransferRoute(method="GET", path=f"{ROOT}/slos/reports/{{month}}", query=("format",), handle=_report),
+        ),
     ),
     Page(
         path=f"{ROOT}/slos/{{objective}}",

@@ -46,4 +46,6 @@ FEATURE = Feature(
             "dwd.features.sql.postgres.wiring:serving_postgres", when=lambda context: context.get(Postgres).enabled
         ),
     ),
+    audited_fields="comment format pattern",
+    declared_fields=("dwd.features.sql.files.views:VIEW_NAME",),
 )

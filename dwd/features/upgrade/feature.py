@@ -64,4 +64,7 @@ FEATURE = Feature(
         CLUSTER_REASONS.add("dwd.features.upgrade.why:reasons"),
         ALERT_RULES.add("dwd.features.upgrade.alerts:SECTIONS"),
     ),
+    audited_fields="target",
+    audited_arguments="approve at_once auto_finalize canary hold leave method on_failure regions rows_per_second "
+    "soak target waive",
 )

@@ -17,22 +17,13 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import OrWord, Whole
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
 from dwd.meta.core.versions import AUTOMATIC, KNOWN, NEWEST
 from dwd.meta.local import Consensus
+from dwd.meta.settings import VERSION_MAX
 from dwd.runtime.worker import Progress
-
-VERSION_MAX = Setting(
-    name="version_max",
-    kind=OrWord(Whole(least=0, most=1_000), "none"),
-    default=None,
-    affects="The active version does not rise past this one. An upgrade that would pass it cannot be finalised.",
-    portable=False,
-)
 
 _log = structlog.get_logger("dwd.meta")
 

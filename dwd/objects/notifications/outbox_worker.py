@@ -20,27 +20,18 @@ from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.notifications import KIND
-from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import Size
-from dwd.base.units import GIB, KIB, MIB
+from dwd.base.units import MIB
 from dwd.base.work import collect
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, RemoveEvents, SetSubscription, Subscription
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.objects.notifications.disk_budget import DiskBudget
 from dwd.objects.notifications.outboxes import DROPPED, Outboxes, subscriptions
+from dwd.objects.settings import OUTBOX_BYTES_MAX
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
-OUTBOX_BYTES_MAX = Setting(
-    name="notifications.outbox_bytes_max",
-    kind=Size(least=4 * KIB, most=1024 * GIB),
-    default=2 * GIB,
-    affects="How much each shard keeps of events that webhooks have not taken yet. An event takes about 250 bytes. "
-    "An alert fires at half of this. Above it, the longest queue loses its oldest events. "
-    "The bound is lower where a data disk has no room for it.",
-)
 OUTBOX_BYTES_MIN = 16 * MIB
 """A full disk lowers the bound no further, so that webhooks which keep up lose nothing."""
 LOOK_SECONDS, REST_SECONDS = 2.0, 60.0

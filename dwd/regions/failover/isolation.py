@@ -6,16 +6,13 @@ of control acknowledges writes for that much longer than a failover waits.
 
 from __future__ import annotations
 
-from enum import StrEnum
-
 from dwd.base.clock import Clock
 from dwd.base.regions import Federation
-from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import OneOf
 from dwd.base.units import format_duration
 from dwd.meta.codec import decode_value
 from dwd.meta.view import ControlView
 from dwd.regions.failover.core.reports import Outlook, RegionReport
+from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 
 LEASE_MS = 15_000
 """For so long after a majority last answered, a region keeps its clients."""
@@ -24,25 +21,6 @@ LEASE_VERSION = 19
 CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
 """Of two regions, neither can tell the loss of the other from its own isolation."""
-
-
-class WhenCutOff(StrEnum):
-    """The values of the setting."""
-
-    SERVE = "serve"
-    DIVERT = "divert"
-    REFUSE_WRITES = "refuse-writes"
-
-
-WHEN_CUT_OFF = Setting(
-    name="regions.when_cut_off",
-    kind=OneOf({one.value: one for one in WhenCutOff}),
-    default=WhenCutOff.DIVERT,
-    affects="What this region does once it has reached no majority of three or more regions for 15 s. With serve it "
-    "goes on. With divert /health/region fails, so that load balancers send its clients elsewhere. With refuse-writes "
-    "it also refuses writes, and an unplanned failover waits until that is certain.",
-    portable=False,
-)
 
 
 def when_cut_off(view: ControlView, federation: Federation) -> WhenCutOff:

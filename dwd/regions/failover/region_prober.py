@@ -38,6 +38,7 @@ from dwd.regions.membership.ports import Audience as Askers
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.regions.replication.lag_watch import REST_SECONDS_MAX, LagWatch
+from dwd.regions.settings import WhenCutOff
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.worker import Progress
@@ -167,7 +168,7 @@ class RegionProber:
         return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
 
     def _lease_ms(self, federation: Federation) -> int:
-        refuses = isolation.when_cut_off(self._meta.view, federation) is isolation.WhenCutOff.REFUSE_WRITES
+        refuses = isolation.when_cut_off(self._meta.view, federation) is WhenCutOff.REFUSE_WRITES
         return isolation.LEASE_MS if refuses else 0
 
     def _detector(self, own: RegionId, region: RegionId) -> Detector:

@@ -19,6 +19,7 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.job_spec import REASON, TO, FailoverSpec
 from dwd.regions.replication.shard_config import held_only_by
+from dwd.regions.settings import WHEN_CUT_OFF
 
 
 class FenceKind:
@@ -102,7 +103,7 @@ def _while_cut_off(matrix: Matrix, source: Region) -> str:
         return f"if {source.name} still runs, it refuses writes after {lease_ms // 1000} s, and the job waits for that"
     return (
         f"if {source.name} still runs, it takes the writes that reach it; its /health/region fails after "
-        f"{isolation.LEASE_MS // 1000} s, unless {isolation.WHEN_CUT_OFF.name} is serve there"
+        f"{isolation.LEASE_MS // 1000} s, unless {WHEN_CUT_OFF.name} is serve there"
     )
 
 

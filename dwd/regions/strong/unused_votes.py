@@ -13,26 +13,13 @@ from dataclasses import dataclass
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import Whole
 from dwd.base.strong_buckets import Pact
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
 from dwd.meta.records import Records
+from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 
-DEFAULT_ROWS = 10_000_000
-"""The lowest limit that a quota sets. Deleted keys add up over time, so a small quota would soon stop ordinary use."""
-DELETED_KEYS_MAX = Setting(
-    name="regions.strong_deleted_keys_max",
-    kind=Whole(least=0, most=10**10, unit="keys"),
-    default=0,
-    affects="How many deleted keys a strong bucket remembers before this region refuses new keys in it. Each takes a "
-    "row in every voter, until strong is turned off. From half of this on, dwctl status names the bucket. With 0 "
-    "each bucket's limit is the smallest object quota of the bucket and its owner, in this region or over all regions, "
-    f"but at least {DEFAULT_ROWS}. If those quotas limit only bytes, it is {DEFAULT_ROWS}. Without a quota "
-    f"nothing is refused, and the bucket is named from {DEFAULT_ROWS // 2} keys on.",
-)
 _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or set a higher {DELETED_KEYS_MAX.name}"
 
 

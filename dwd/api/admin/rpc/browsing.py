@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
-from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
+from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.shared_links import id_of, revoke, share
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import LIST_PAGE_MAX
@@ -16,15 +13,8 @@ from dwd.objects.values import NO_CONDITION, CopySource, ObjectInfo, Preconditio
 from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class BrowsingServicer(browsing_pb2_grpc.BrowsingServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
     async def ListObjectVersions(
         self, request: pb.ListObjectVersionsRequest, context: Context
     ) -> pb.ListObjectVersionsReply:
@@ -59,7 +49,7 @@ class BrowsingServicer(browsing_pb2_grpc.BrowsingServicer):
             CopySource(bucket=bucket, key=key, version=request.version),
             bucket,
             key,
-            precondition=_as_seen(request),
+            precondition=_precondition(request),
             # What was encrypted stays so, also in a bucket that does not encrypt by itself.
             encryption=None if earlier.encryption == NOT_ENCRYPTED else earlier.encryption,
             deadline=self._context.deadline(TRANSFER_SECONDS),
@@ -87,7 +77,7 @@ class BrowsingServicer(browsing_pb2_grpc.BrowsingServicer):
         return pb.UnshareObjectReply(other_regions=[one.name for one in others if not one.witness])
 
 
-def _as_seen(request: pb.RestoreObjectVersionRequest) -> Precondition:
+def _precondition(request: pb.RestoreObjectVersionRequest) -> Precondition:
     if not request.HasField("seen_etag"):
         return NO_CONDITION
     return Precondition(if_match=(request.seen_etag,)) if request.seen_etag else Precondition(if_none_match=("*",))

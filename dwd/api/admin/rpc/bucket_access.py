@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.meta.core.control.queries import GetUser
@@ -20,15 +17,8 @@ from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
 from dwd.pb.admin.v1 import access_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
     async def ExplainAccess(self, request: pb.ExplainAccessRequest, context: Context) -> pb.ExplainAccessReply:
         actions = actions_like(request.action if ":" in request.action else f"s3:{request.action}")
         if len(actions) != 1:
@@ -36,8 +26,8 @@ class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
         (action,) = actions
         if action.on_objects and not request.key:
             raise InvalidArgument("access.no_key", f"{action.label} is about an object", hint="name BUCKET/KEY")
-        said = {key.lower(): (value,) for key, value in request.conditions.items()}
-        for key in said:
+        given = {key.lower(): (value,) for key, value in request.conditions.items()}
+        for key in given:
             if not is_known_key(key):
                 raise InvalidArgument("access.no_such_condition", f"there is no condition key {key[:64]!r}")
         decision = await self._context.objects.access.explain(
@@ -45,7 +35,7 @@ class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
             action,
             request.bucket,
             request.key,
-            said=said,
+            said=given,
             deadline=self._context.deadline(),
         )
         return pb.ExplainAccessReply(
@@ -79,8 +69,8 @@ class BucketAccessServicer(access_pb2_grpc.BucketAccessServicer):
         return pb.NewBuckets(classic=CLASSIC_BUCKETS.of(self._context.meta.view.topology()))
 
     async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
-        wished = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
-        await change(self._context, [wished], by=str(peer_of(context)))
+        requested = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
+        await change(self._context, [requested], by=str(peer_of(context)))
         return request
 
     async def _caller(self, name: str) -> Caller:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.regions import Federation
 from dwd.base.replication import (
@@ -35,15 +33,8 @@ RPO_SECONDS_MIN = 5
 SWITCH_SECONDS = 8.0
 """How long a call waits for `strong` to be on or off. Workers go on with it after that."""
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
-    """Each node has one."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServicer):
     async def GetBucketRegions(self, request: pb.GetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
         return await self._shown(request.bucket)
 
@@ -110,8 +101,8 @@ class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
     ) -> None:
         pact, why = self._context.regions.objects.meta.view.pact(bucket), "it is not strong"
         if level is Consistency.STRONG or (level is None and pact is not None and pact.state is PactState.ACTIVE):
-            charter = federation.charter
-            survives, why = bucket_config.survival(charter, pact or bucket_config.drafted(charter, bucket, 0, settings))
+            config = federation.charter
+            survives, why = bucket_config.survival(config, pact or bucket_config.drafted(config, bucket, 0, settings))
             if survives:
                 return
         raise SafetyRefused(
@@ -122,16 +113,16 @@ class BucketRegionsServicer(bucket_regions_pb2_grpc.BucketRegionsServicer):
 
     async def _shown(self, bucket: str, waits_for: str = "") -> pb.BucketRegionsInfo:
         federation, settings = await self._read(bucket)
-        regions, charter = self._context.regions, federation.charter
+        regions, config = self._context.regions, federation.charter
         info = _info(regions.objects.meta.view, bucket, federation, settings)
         if pact := regions.objects.meta.view.pact(bucket):
             if pact.state is not PactState.ACTIVE and not waits_for:
                 waits_for = await regions.strong.obstacle(pact, deadline=self._context.deadline())
-            survives, survival = bucket_config.survival(charter, pact)
+            survives, survival = bucket_config.survival(config, pact)
             strong = pb.StrongBucketInfo(
                 state=pact.state.name.lower(),
                 waits_for=waits_for,
-                voters=[charter.numbered(number).name for number in pact.voters],
+                voters=[config.numbered(number).name for number in pact.voters],
                 majority=pact.majority,
                 survives_region=survives,
                 survival=survival,

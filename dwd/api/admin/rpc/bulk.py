@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import Any, TypeVar
+from typing import TypeVar
 
-import grpc
-
-from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.objects import StreamedBody, in_chunks
 from dwd.base import wire
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation
@@ -26,7 +25,6 @@ from dwd.pb.admin.v1 import bulk_pb2 as pb
 from dwd.pb.admin.v1 import bulk_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent
 
-Context = grpc.aio.ServicerContext[Any, Any]
 V = TypeVar("V")
 
 AT_ONCE = 64
@@ -35,12 +33,7 @@ OWN_UPLOAD = "dwd-cp"
 """User metadata that tells the uploads of this service from those of S3 clients, which it must not touch."""
 
 
-class BulkServicer(bulk_pb2_grpc.BulkServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
     async def PutObjects(self, request: pb.PutObjectsRequest, context: Context) -> pb.BulkReply:
         _require_batch([len(one.data) for one in request.objects])
         deadline = self._context.deadline()

@@ -13,14 +13,14 @@ from dwd.net.pki.trust import authority_name
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
-def certificate_info(standing: CertificateStatus, now_ms: int) -> pb.Certificate:
+def certificate_info(status: CertificateStatus, now_ms: int) -> pb.Certificate:
     return pb.Certificate(
-        begins_unix_ms=standing.life.begins_unix_ms,
-        ends_unix_ms=standing.life.ends_unix_ms,
-        issuer=standing.issuer,
-        trusted=sorted(standing.authorities),
-        failing=standing.failing,
-        alarm=_alarm(standing.life, now_ms),
+        begins_unix_ms=status.life.begins_unix_ms,
+        ends_unix_ms=status.life.ends_unix_ms,
+        issuer=status.issuer,
+        trusted=sorted(status.authorities),
+        failing=status.failing,
+        alarm=_alarm(status.life, now_ms),
     )
 
 
@@ -44,18 +44,18 @@ def authority_infos(topology: Topology, now_ms: int) -> list[pb.Authority]:
 
 def certificate_alarms(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority], now_ms: int) -> list[str]:
     """A sentence for each certificate that ends soon although it should have been renewed, and each such authority."""
-    told = []
+    lines = []
     for node in nodes:
         found = node.certificate
         if found.alarm:
             reason = f": {found.failing}" if found.failing else ""
-            told.append(f"node {node.name or node.id}: its certificate {_ends(found.ends_unix_ms, now_ms)}{reason}")
-    told += [
+            lines.append(f"node {node.name or node.id}: its certificate {_ends(found.ends_unix_ms, now_ms)}{reason}")
+    lines += [
         f"authority {one.name}, which signs all certificates, {_ends(one.ends_unix_ms, now_ms)}"
         for one in authorities
         if one.alarm and one.state == "signing"
     ]
-    return told
+    return lines
 
 
 def is_urgent(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Authority]) -> bool:

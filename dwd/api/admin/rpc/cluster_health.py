@@ -17,7 +17,7 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
     if not reply.layout_epoch:
         leaderless.append("no layout: no device has been added")
     reasons = [*_of_nodes(reply), *leaderless, *_of_groups(reply), *_of_devices(reply), *_of_blocks(reply)]
-    reasons += _of_trail(reply, led=AUDIT_GROUP not in unled)
+    reasons += _of_audit_log(reply, led=AUDIT_GROUP not in unled)
     if unled:
         reasons.append(RECOVER)
     reply.reasons.extend(reasons)
@@ -83,7 +83,7 @@ def _of_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"group {group.group}: {group.alarm}"
 
 
-def _of_trail(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
+def _of_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
     """The cluster keeps running without its audit log, so it counts as degraded and not as unavailable."""
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: access that must be audited first is refused"

@@ -5,12 +5,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any
-
-import grpc
 
 from dwd.api.admin import conflicts
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.objects import streamed
 from dwd.api.plugins.access import CONTENTS
 from dwd.base.crdt.register import Register
@@ -35,15 +32,8 @@ from dwd.regions.conflicts.strategies import plan_for, resolver_region, writer_o
 
 PREVIEW_BYTES = 1_024
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def CountConflicts(self, request: pb.CountConflictsRequest, context: Context) -> pb.CountConflictsReply:
         meta, deadline = self._context.meta, self._context.deadline()
         await self._context.regions.paxos.federation(deadline=deadline)
@@ -55,14 +45,14 @@ class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
 
     async def ListConflicts(self, request: pb.ListConflictsRequest, context: Context) -> pb.ListConflictsReply:
         federation, row = await self._bucket(request.bucket)
-        charter, (after_id, _, after_key) = federation.charter, request.after.partition(":")
-        if request.region not in {"", *(region.name for region in charter.regions)}:
-            charter.named(request.region)  # raises; the losers of removed regions can still be listed
+        config, (after_id, _, after_key) = federation.charter, request.after.partition(":")
+        if request.region not in {"", *(region.name for region in config.regions)}:
+            config.named(request.region)  # raises; the losers of removed regions can still be listed
         query = ConflictsPage(
             bucket=row.name, prefix=request.prefix, after_key=after_key, after_dot=inbox.dot_of(after_id or "0")
         )
         page = await inbox.page(self._context.meta, query, deadline=self._context.deadline())
-        infos = await converted(self._info(row, record, charter) for record in page.records)
+        infos = await converted(self._info(row, record, config) for record in page.records)
         return pb.ListConflictsReply(
             conflicts=[info for info in infos if request.region in {"", info.loser.region}],
             next_after=f"{infos[-1].id}:{infos[-1].key}" if page.more else "",
@@ -72,11 +62,11 @@ class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._bucket(request.bucket)
         record = await self._find(row, request.key, request.id)
         info = self._info(row, record, federation.charter)
-        for told, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
+        for described, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
             if self._context.role_of(peer_of(context)) not in CONTENTS:
-                told.no_preview = "your role may not read objects"
+                described.no_preview = "your role may not read objects"
             elif side is not None:
-                told.preview, told.no_preview = await self._preview(row, side)
+                described.preview, described.no_preview = await self._preview(row, side)
         return info
 
     async def GetConflictSide(
@@ -174,29 +164,29 @@ class ConflictsServicer(conflicts_pb2_grpc.ConflictsServicer):
             arbiter="" if arbiter is None else arbiter.name,
         )
 
-    def _info(self, row: BucketRow, record: ConflictRecord, charter: FederationConfig) -> pb.ConflictInfo:
-        plan = plan_for(record, self._context.meta.view.replication(row.name), charter, row.versioning)
-        current = _side(record.current, record.current_object, charter)
-        loser = _side(record.loser, record.loser_row, charter)
+    def _info(self, row: BucketRow, record: ConflictRecord, config: FederationConfig) -> pb.ConflictInfo:
+        plan = plan_for(record, self._context.meta.view.replication(row.name), config, row.versioning)
+        current = _side(record.current, record.current_object, config)
+        conflicting = _side(record.loser, record.loser_row, config)
         return pb.ConflictInfo(
             key=record.key,
             id=inbox.id_of(record.loser.dot),
             seen=inbox.id_of(record.seen),
             current=current,
-            loser=loser,
-            differing=sorted({name for name, _ in set(current.metadata.items()) ^ set(loser.metadata.items())}),
+            loser=conflicting,
+            differing=sorted({name for name, _ in set(current.metadata.items()) ^ set(conflicting.metadata.items())}),
             outlook=plan.words,
             expires_unix_ms=plan.due_unix_ms,
             overtaken=record.is_overtaken or record.has_later_version,
         )
 
 
-def _side(register: Register | None, row: ObjectRow | None, charter: FederationConfig) -> pb.ConflictSide:
+def _side(register: Register | None, row: ObjectRow | None, config: FederationConfig) -> pb.ConflictSide:
     side = pb.ConflictSide(deleted=True)
     if row is not None:
         side = pb.ConflictSide(size=row.size, etag=row.etag, checksum=unwrapped(row.checksum), metadata=_metadata(row))
     if register is not None:
-        side.region, side.written_unix_ms = writer_of(register, charter).name, stamp_ms(origin_of(register))
+        side.region, side.written_unix_ms = writer_of(register, config).name, stamp_ms(origin_of(register))
     return side
 
 

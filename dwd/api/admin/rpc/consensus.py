@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc import group_actions, members, raft_status, recovery
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.leaders import from_node
 from dwd.base.ids import GroupId
 from dwd.base.version import VERSION
@@ -18,15 +15,8 @@ from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 from dwd.raft.quorum_loss.plan import decode_order
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class ConsensusServicer(consensus_pb2_grpc.ConsensusServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
     async def RaftStatus(self, request: pb.RaftStatusRequest, context: Context) -> pb.RaftStatusReply:
         groups = frozenset(GroupId(group) for group in request.groups)
         return await raft_status.raft_status(self._context, groups, local=request.local)

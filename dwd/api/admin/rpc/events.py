@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.conditions import checked_kinds, device_subject, node_subject
 from dwd.api.admin.events.kinds import KINDS
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.filters import bucket_filter, unknown
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import event_name, parse_event_name, parse_job_name
@@ -20,16 +17,10 @@ from dwd.meta.core.control.queries import Topology
 from dwd.pb.admin.v1 import events_pb2 as pb
 from dwd.pb.admin.v1 import events_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 LIST_DEFAULT = 100
 
 
-class EventsServicer(events_pb2_grpc.EventsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class EventsServicer(Servicer, events_pb2_grpc.EventsServicer):
     async def ListEvents(self, request: pb.ListEventsRequest, context: Context) -> pb.ListEventsReply:
         if request.limit < 0:
             raise InvalidArgument("event.limit", "a limit is not negative", hint=f"0 means {LIST_DEFAULT}")

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from heapq import merge
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.failovers import Failover
 from dwd.base.ids import JobId, job_name
 from dwd.base.regions import FederationConfig, Region
@@ -19,15 +16,8 @@ from dwd.pb.admin.v1 import failover_pb2_grpc
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class FailoversServicer(failover_pb2_grpc.FailoversServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
     async def ShowRegionHealth(self, request: pb.ShowRegionHealthRequest, context: Context) -> pb.ShowRegionHealthReply:
         matrix = await self._context.regions.failover.matrix()
         return pb.ShowRegionHealthReply(
@@ -41,23 +31,21 @@ class FailoversServicer(failover_pb2_grpc.FailoversServicer):
         inside = [_local_info(entry) for entry in reversed(await self._context.survival.failovers.entries())]
         if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
             return pb.ListFailoversReply(failovers=inside)
-        charter = await self._context.regions.failover.charter()
-        between = [_info(charter, record) for record in reversed(charter.failovers)]
+        config = await self._context.regions.failover.charter()
+        between = [_info(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
             failovers=merge(between, inside, key=lambda one: -one.began_unix_ms),
-            automatic=pb.AutoFailover(after_seconds=charter.auto_failover_seconds),
+            automatic=pb.AutoFailover(after_seconds=config.auto_failover_seconds),
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
-        await self._context.regions.failover.change(
-            lambda charter: transitions.automate(charter, request.after_seconds)
-        )
+        await self._context.regions.failover.change(lambda config: transitions.automate(config, request.after_seconds))
         return request
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         parts = self._context.regions.failover
-        charter = await parts.change(lambda charter: transitions.reopen(charter, request.name))
-        return _health(await parts.matrix(), charter.named(request.name))
+        config = await parts.change(lambda config: transitions.reopen(config, request.name))
+        return _health(await parts.matrix(), config.named(request.name))
 
 
 def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:
@@ -85,13 +73,13 @@ def _health(matrix: Matrix, region: Region) -> pb.RegionHealth:
     )
 
 
-def _info(charter: FederationConfig, record: Failover) -> pb.FailoverInfo:
+def _info(config: FederationConfig, record: Failover) -> pb.FailoverInfo:
     risk = record.risk
     return pb.FailoverInfo(
         name=record.name,
         manner=record.manner.value,
-        source=charter.numbered(record.source).name,
-        target=charter.numbered(record.target).name,
+        source=config.numbered(record.source).name,
+        target=config.numbered(record.target).name,
         outcome=record.outcome.value,
         by=record.by,
         reason=record.reason,

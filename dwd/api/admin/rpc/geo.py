@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.geo import chosen, link_state
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.crdt.clock import SKEW_MS_MAX
 from dwd.base.errors import DwError, InvalidArgument, NotFound
@@ -33,20 +30,13 @@ from dwd.regions.replication.lag import backlogs, lag_of, shard_backlogs
 from dwd.regions.replication.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.runtime.concurrency import for_each_concurrent
 
-Context = grpc.aio.ServicerContext[Any, Any]
-
 LISTED_MAX = 1_000
 _NEXT = re.compile(r"([0-9]{1,3}):([0-9]{1,4}):(.*)")
 """The number of a region, a leaf and a bucket."""
 _STATES = {Delivery.ACKNOWLEDGED: "arrived", Delivery.UNDER_WAY: Cause.UNDER_WAY, Delivery.PARKED: Cause.REFUSED}
 
 
-class GeoServicer(geo_pb2_grpc.GeoServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
         federation, peers = await chosen(self._context)
         found = await backlogs(self._context.meta, deadline=self._context.deadline())
@@ -62,7 +52,7 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
 
     async def GeoLag(self, request: pb.GeoLagRequest, context: Context) -> pb.GeoLagReply:
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
-        charter = (await chosen(self._context, bucket))[0].charter
+        config = (await chosen(self._context, bucket))[0].charter
         found: list[tuple[GroupId | None, Backlog]] = []
         if request.by_shard:
             for group in meta.holders(bucket) if bucket else meta.shards():
@@ -71,7 +61,7 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
             found += [(None, one) for one in await backlogs(meta, bucket=bucket, deadline=deadline)]
         reply = pb.GeoLagReply(more=len(found) > LISTED_MAX)
         for shard, one in sorted(found, key=lambda pair: pair[1].oldest)[:LISTED_MAX]:
-            region = charter.numbered(one.region).name
+            region = config.numbered(one.region).name
             reply.backlogs.add(bucket=one.bucket, region=region, shard=shard, lag=self._figures([one]))
         return reply
 
@@ -125,8 +115,8 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
     async def SetBandwidth(self, request: pb.SetBandwidthRequest, context: Context) -> pb.BandwidthReply:
         federation, _ = await chosen(self._context, region=request.region)
         region = federation.charter.named(request.region)
-        wished = parse_edit(BANDWIDTH, request.schedule.strip() or None, region=region.number)
-        await change(self._context, [wished], by=str(peer_of(context)))
+        requested = parse_edit(BANDWIDTH, request.schedule.strip() or None, region=region.number)
+        await change(self._context, [requested], by=str(peer_of(context)))
         return pb.BandwidthReply(limits=[self._limit(region, self._context.meta.view.topology())])
 
     async def _refusing(self, which: pb.GeoSelection) -> list[tuple[str, Region]]:
@@ -173,7 +163,7 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
         return True
 
     def _comparison(self, own: Region, found: BucketDiff) -> pb.BucketComparison:
-        told = pb.BucketComparison(
+        info = pb.BucketComparison(
             bucket=found.bucket,
             region=found.region.name,
             under_way=found.counts[Cause.UNDER_WAY],
@@ -188,11 +178,11 @@ class GeoServicer(geo_pb2_grpc.GeoServicer):
             trouble="" if found.trouble is None else found.trouble.message,
         )
         if found.here is not None and found.there is not None:
-            told.by_rules = found.by_rules and found.here != found.there
-            told.equal = not (found.counts.total() or found.trouble) if told.by_rules else found.here == found.there
-            told.root_here, told.versions_here = found.here.digest.hex(), found.here.versions
-            told.root_there, told.versions_there = found.there.digest.hex(), found.there.versions
-        return told
+            info.by_rules = found.by_rules and found.here != found.there
+            info.equal = not (found.counts.total() or found.trouble) if info.by_rules else found.here == found.there
+            info.root_here, info.versions_here = found.here.digest.hex(), found.here.versions
+            info.root_there, info.versions_there = found.there.digest.hex(), found.there.versions
+        return info
 
     def _change(self, bucket: str, region: Region, one: Sighting, state: str) -> pb.GeoChange:
         return pb.GeoChange(

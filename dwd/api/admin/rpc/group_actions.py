@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
 from dwd.api.admin.rpc.leaders import at_leader, stub_of
 from dwd.api.admin.rpc.raft_status import raft_status
@@ -12,6 +10,7 @@ from dwd.base.ids import GroupId, NodeId, hex_id, parse_hex_id
 from dwd.meta.core.control.lookup import node_named
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
+from dwd.runtime.concurrency import map_concurrent
 
 TRANSFER_LEADERSHIP_SECONDS = 10.0
 
@@ -62,7 +61,7 @@ async def compact_group(
                 hint=f"`dwctl raft member list {group}` shows who does",
             )
         holders = [node]
-    return pb.CompactGroupReply(nodes=await asyncio.gather(*(_compact(context, node, request) for node in holders)))
+    return pb.CompactGroupReply(nodes=await map_concurrent(holders, lambda node: _compact(context, node, request)))
 
 
 async def _compact(context: AdminContext, node: NodeId, request: pb.CompactGroupRequest) -> pb.Compacted:

@@ -10,16 +10,16 @@ import grpc
 from google.protobuf import message_factory
 
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS, method_descriptor
+from dwd.api.plugins.registry import BUILDS, METHODS, method_descriptor
 
 Servicers = Callable[[str], Awaitable[Any]]
-"""Returns the servicer of a service such as "Jobs". Raises Unavailable."""
+"""Returns the servicer for a key of `BUILDS`, such as "Jobs". Raises Unavailable."""
 
 
 async def implementation(servicers: Servicers, method: str) -> Any:
     """Returns the bound method that serves a call such as "Jobs/StartJob"."""
     service, _, name = method.partition("/")
-    return getattr(await servicers(service), name)
+    return getattr(await servicers(method if method in BUILDS else service), name)
 
 
 class AdminHandlers(grpc.GenericRpcHandler):

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Iterable
 from string import hexdigits
 from typing import Any, TypeVar
-
-import grpc
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import bucket_filter, no_match
 from dwd.api.admin.redundancy import bucket_redundancy
+from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.cluster_health import shards_named
 from dwd.api.admin.rpc.redundancy import encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
-from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.blocks.healing.core.needs import Cause, Urgency
@@ -29,35 +28,26 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 Reply = TypeVar("Reply")
 PARKED_SHOWN_MAX = 20
 """Of each node, and of all."""
 AUTO = "auto"
 
 
-class HealingServicer(heal_pb2_grpc.HealingServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
     async def HealStatus(self, request: pb.HealStatusRequest, context: Context) -> pb.HealStatusReply:
         if request.local:
             return status_here(self._context)
         return await cluster_healing(self._context)
 
     async def BucketHolding(self, request: pb.BucketHoldingRequest, context: Context) -> pb.BucketHoldingReply:
+        own = local_redundancy(self._context, request.bucket)
         if request.local:
-            return local_redundancy(self._context, request.bucket)
+            return own
         asked = pb.BucketHoldingRequest(bucket=request.bucket, local=True)
-        answers = await everywhere(
-            self._context,
-            lambda: local_redundancy(self._context, request.bucket),
-            lambda stub: call_quickly(stub.BucketHolding, asked),
-        )
-        said = [survival(shard) for _, answer in answers if answer is not None for shard in answer.shards]
-        found = await bucket_redundancy(self._context, request.bucket, said, silent=_silent(answers))
+        answers = await everywhere(self._context, "BucketHolding", asked, own)
+        shards = [survival(shard) for _, answer in answers if answer is not None for shard in answer.shards]
+        found = await bucket_redundancy(self._context, request.bucket, shards, silent=_silent(answers))
         return encode_redundancy(request.bucket, found)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
@@ -68,21 +58,18 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
         asked = pb.ListRepairsRequest()
         asked.CopyFrom(request)
         asked.local = True
-        answers = await everywhere(self._context, lambda: mine, lambda stub: call_quickly(stub.ListRepairs, asked))
+        answers = await everywhere(self._context, "ListRepairs", asked, mine)
         found = [repair for _, answer in answers if answer is not None for repair in answer.repairs]
         found.sort(key=lambda repair: -repair.at_ms)
         return pb.ListRepairsReply(repairs=found[: wanted.limit], unreachable=_silent(answers))
 
     async def RetryRepairs(self, request: pb.RetryRepairsRequest, context: Context) -> pb.RetryRepairsReply:
         block = _block(request.block) if request.block else None
+        own = pb.RetryRepairsReply(retried=self._context.healing.queue.unpark(block))
         if request.local:
-            return pb.RetryRepairsReply(retried=self._context.healing.queue.unpark(block))
+            return own
         asked = pb.RetryRepairsRequest(local=True, block=request.block)
-        answers = await everywhere(
-            self._context,
-            lambda: pb.RetryRepairsReply(retried=self._context.healing.queue.unpark(block)),
-            lambda stub: call_quickly(stub.RetryRepairs, asked),
-        )
+        answers = await everywhere(self._context, "RetryRepairs", asked, own)
         reply = pb.RetryRepairsReply(
             retried=sum(answer.retried for _, answer in answers if answer is not None), unreachable=_silent(answers)
         )
@@ -91,12 +78,12 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
         return reply
 
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
-        wishes = []
+        requested = []
         if request.HasField("pace"):
-            wishes.append(parse_edit(PACE, None if request.pace == AUTO else request.pace, code="heal.bad_pace"))
+            requested.append(parse_edit(PACE, None if request.pace == AUTO else request.pace, code="heal.bad_pace"))
         if request.HasField("exposure_minutes"):
-            wishes.append(parse_edit(EXPOSURE_MINUTES, str(request.exposure_minutes), code="heal.bad_objective"))
-        await change(self._context, wishes, by=str(peer_of(context)))
+            requested.append(parse_edit(EXPOSURE_MINUTES, str(request.exposure_minutes), code="heal.bad_objective"))
+        await change(self._context, requested, by=str(peer_of(context)))
         topology = self._context.meta.view.topology()
         return pb.SetHealingReply(
             pace=PACE.kind.store(PACE.of(topology)), exposure_minutes=EXPOSURE_MINUTES.of(topology)
@@ -106,7 +93,7 @@ class HealingServicer(heal_pb2_grpc.HealingServicer):
 async def cluster_healing(context: AdminContext) -> pb.HealStatusReply:
     """Asks every node at once how healing stands, and adds up what they tell."""
     asked = pb.HealStatusRequest(local=True)
-    answers = await everywhere(context, lambda: status_here(context), lambda stub: call_quickly(stub.HealStatus, asked))
+    answers = await everywhere(context, "HealStatus", asked, status_here(context))
     total = whole_status(context, answers)
     total.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
     return total
@@ -275,33 +262,24 @@ def _alarm(context: AdminContext, total: pb.HealStatusReply) -> None:
 
 
 async def repairs_here(context: AdminContext, wanted: RepairFilter) -> pb.ListRepairsReply:
-    ledger = context.healing.ledger
-    entries, now_ms = ledger.take(), context.clock.unix_ms()
+    repairs = context.healing.ledger
+    entries, now_ms = repairs.take(), context.clock.unix_ms()
 
     def work() -> list[Entry]:
-        ledger.flush(entries, now_ms)
-        return ledger.find(wanted)
+        repairs.flush(entries, now_ms)
+        return repairs.find(wanted)
 
     found = await asyncio.to_thread(work)
     return pb.ListRepairsReply(repairs=[_repair(context, entry) for entry in found])
 
 
 async def everywhere(
-    context: AdminContext,
-    here: Callable[[], Reply],
-    there: Callable[[heal_pb2_grpc.HealingAsyncStub], Awaitable[Reply]],
+    context: AdminContext, method: str, request: object, own: Reply
 ) -> list[tuple[NodeRow, Reply | None]]:
-    """What every node answers; None of those that do not in time."""
-
-    async def one(row: NodeRow) -> tuple[NodeRow, Reply | None]:
-        if row.node == context.node:
-            return row, here()
-        try:
-            return row, await there(heal_pb2_grpc.HealingStub(context.channels.to(row.node)))
-        except DwError:
-            return row, None
-
-    return list(await asyncio.gather(*(one(row) for row in context.meta.view.topology().nodes)))
+    """Returns each node's reply, or None where none came in time."""
+    rows = context.meta.view.topology().nodes
+    replies = await ask_nodes(context, lambda to: getattr(heal_pb2_grpc.HealingStub(to), method), request, own)
+    return [(row, replies.get(row.node)) for row in rows]
 
 
 async def call_quickly(method: Any, request: Any) -> Any:

@@ -5,13 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping
 from contextlib import aclosing
 from functools import partial
-from typing import Any
-
-import grpc
 
 from dwd.api.admin.context import TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.filters import unknown
 from dwd.api.admin.job_access import require_change, require_job, require_start
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.events import event_message
 from dwd.api.admin.rpc.why_snapshot import take_snapshot
 from dwd.api.admin.scopes import require_job_in_scope
@@ -26,8 +24,7 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
-_WISHES: Mapping[int, JobWish] = {
+_ACTIONS: Mapping[int, JobWish] = {
     pb.JOB_ACTION_PAUSE: JobWish.PAUSE,
     pb.JOB_ACTION_RESUME: JobWish.RESUME,
     pb.JOB_ACTION_CANCEL: JobWish.CANCEL,
@@ -37,12 +34,7 @@ OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
 """How the names of people's callers begin. A job that the cluster started by itself is simply joined."""
 
 
-class JobsServicer(jobs_pb2_grpc.JobsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
     async def PlanJob(self, request: pb.PlanJobRequest, context: Context) -> pb.JobPlanInfo:
         if request.kind in JOBS and JOBS[request.kind].costly_plan:
             require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
@@ -103,14 +95,14 @@ class JobsServicer(jobs_pb2_grpc.JobsServicer):
                 yield job_info(self._context, row)
 
     async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
-        wish = _WISHES.get(request.action)
-        if wish is None:
+        action = _ACTIONS.get(request.action)
+        if action is None:
             raise InvalidArgument("job.action", "say pause, resume or cancel")
         deadline = self._context.deadline()
         found = await self._context.jobs.get(_job(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))
         await require_change(self._context, role, found)
-        row = await self._context.jobs.ask(found.job, wish, deadline=deadline)
+        row = await self._context.jobs.ask(found.job, action, deadline=deadline)
         return job_info(self._context, row)
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:

@@ -38,12 +38,12 @@ class _EmptyDirectory:
         raise NotFound("node.unknown", f"no address of node {hex_id(node_id)} is known here")
 
 
-async def ask_to_join(token: JoinToken, newcomer: JoiningNode) -> JoinResult:
+async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
     """The first node that answers decides; one that cannot be reached is passed over.
 
     Raises AlreadyExists (the name is taken), PermissionDenied (token used or unknown), Unavailable (nobody answers).
     """
-    request = _request(newcomer)
+    request = _request(joining)
     channels = Channels(token.credential, _EmptyDirectory())
     failed: list[str] = []
     untrusted = False
@@ -68,19 +68,19 @@ async def ask_to_join(token: JoinToken, newcomer: JoiningNode) -> JoinResult:
     )
 
 
-def _request(newcomer: JoiningNode) -> pb.JoinRequest:
+def _request(joining: JoiningNode) -> pb.JoinRequest:
     return pb.JoinRequest(
-        name=newcomer.name,
-        node_id=hex_id(newcomer.node),
-        certificate_request=newcomer.request,
-        sealing_key=newcomer.sealing_key,
-        grpc=newcomer.addresses.grpc,
-        s3=newcomer.addresses.s3,
-        admin=newcomer.addresses.admin,
-        region=newcomer.domain.region,
-        zone=newcomer.domain.zone,
-        rack=newcomer.domain.rack,
-        version_newest=newcomer.version_newest,
+        name=joining.name,
+        node_id=hex_id(joining.node),
+        certificate_request=joining.request,
+        sealing_key=joining.sealing_key,
+        grpc=joining.addresses.grpc,
+        s3=joining.addresses.s3,
+        admin=joining.addresses.admin,
+        region=joining.domain.region,
+        zone=joining.domain.zone,
+        rack=joining.domain.rack,
+        version_newest=joining.version_newest,
     )
 
 

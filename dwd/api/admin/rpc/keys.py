@@ -2,28 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import keys
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import KEY_WARNINGS
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import keys_pb2 as pb
 from dwd.pb.admin.v1 import keys_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class KeysServicer(keys_pb2_grpc.KeysServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
     async def KeyringStatus(self, request: pb.KeyringStatusRequest, context: Context) -> pb.KeyringStatusReply:
         found = await keys.keyring_status(self._context)
         return pb.KeyringStatusReply(

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
-
-import grpc
 
 from dwd.api.admin import layouts
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id, stamp_ms
@@ -22,15 +20,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import layout_pb2 as pb
 from dwd.pb.admin.v1 import layout_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class LayoutsServicer(layout_pb2_grpc.LayoutsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
     async def ShowLayout(self, request: pb.ShowLayoutRequest, context: Context) -> pb.LayoutView:
         return await _view(self._context, request.profile)
 
@@ -56,8 +47,8 @@ class LayoutsServicer(layout_pb2_grpc.LayoutsServicer):
     async def SetLayoutAutomatic(
         self, request: pb.SetLayoutAutomaticRequest, context: Context
     ) -> pb.SetLayoutAutomaticReply:
-        wished = parse_edit(AUTOMATIC_LAYOUT, None if request.automatic else "off")
-        await change(self._context, [wished], by=str(peer_of(context)))
+        requested = parse_edit(AUTOMATIC_LAYOUT, None if request.automatic else "off")
+        await change(self._context, [requested], by=str(peer_of(context)))
         return pb.SetLayoutAutomaticReply(automatic=request.automatic)
 
 

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import quotas
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.storage_classes import ClassView, set_remote_tier, set_storage_class, storage_classes
 from dwd.base.errors import InvalidArgument
@@ -19,16 +15,10 @@ from dwd.objects.lifecycle.preview import PassStatus, PlannedAction, plan_of, pr
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
 from dwd.pb.admin.v1 import lifecycle_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 COMING_MAX = 1_000
 
 
-class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
     async def ShowLifecycle(self, request: pb.ShowLifecycleRequest, context: Context) -> pb.ShowLifecycleReply:
         meta, deadline = self._context.meta, self._context.deadline()
         plan = await plan_of(meta, request.bucket, deadline=deadline)
@@ -38,7 +28,7 @@ class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
                 pb.LifecycleRule(id=rule.id, enabled=rule.enabled, words=describe_rule(rule))
                 for rule in plan.rules.rules
             ],
-            passes=[_pass(standing) for standing in plan.standings],
+            passes=[_pass(status) for status in plan.standings],
             day_seconds=plan.calendar.day_ms / 1_000,
         )
         if request.preview:
@@ -49,8 +39,8 @@ class LifecycleServicer(lifecycle_pb2_grpc.LifecycleServicer):
         return reply
 
     async def SetLifecycleDay(self, request: pb.SetLifecycleDayRequest, context: Context) -> pb.SetLifecycleDayReply:
-        wished = parse_edit(DAY, str(request.seconds) if request.seconds else None)
-        await change(self._context, [wished], by=str(peer_of(context)))
+        requested = parse_edit(DAY, str(request.seconds) if request.seconds else None)
+        await change(self._context, [requested], by=str(peer_of(context)))
         return pb.SetLifecycleDayReply()
 
     async def ListStorageClasses(
@@ -113,11 +103,11 @@ def _quota(found: quotas.QuotaView) -> pb.QuotaInfo:
     )
 
 
-def _pass(standing: PassStatus) -> pb.LifecyclePass:
-    at = standing.at
+def _pass(status: PassStatus) -> pb.LifecyclePass:
+    at = status.at
     if at is None:
-        return pb.LifecyclePass(group=standing.group)
-    return pb.LifecyclePass(group=standing.group, as_of_unix_ms=at.as_of_ms, ended=at.ended, key=at.key)
+        return pb.LifecyclePass(group=status.group)
+    return pb.LifecyclePass(group=status.group, as_of_unix_ms=at.as_of_ms, ended=at.ended, key=at.key)
 
 
 def _coming(one: PlannedAction) -> pb.LifecycleComing:

@@ -58,8 +58,8 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     topology = context.meta.view.topology()
     status = context.host.status(group)
     present = pin_of(topology, group)
-    wished, remarks = _wish(context, request, status, present)
-    before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(wished) if wished else ""
+    requested, remarks = _requested(context, request, status, present)
+    before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(requested) if requested else ""
     had = topology.setting(voters_setting(group))
     voters = _voters(request) if request.voters else had
     changes = before != after or had != voters
@@ -68,15 +68,15 @@ async def _change(context: AdminContext, request: pb.ChangeMembersRequest) -> pb
     if before != after and not request.dry_run:
         command = SetSetting(name=pins.setting_of(group), value=after, expected=before)
         await context.meta.control(command, deadline=context.deadline())
-        _log.info("members pinned" if wished else "members left to the cluster", group=group, wanted=after)
+        _log.info("members pinned" if requested else "members left to the cluster", group=group, wanted=after)
     reply = pb.ChangeMembersReply(
         group=group,
-        membership="pinned" if wished else "auto",
+        membership="pinned" if requested else "auto",
         remarks=remarks,
         changed=changes and not request.dry_run,
     )
     everywhere = group == CONTROL_GROUP
-    shown = wished or _pin_as(
+    shown = requested or _pin_as(
         group, desired(topology.nodes, status.configuration, everywhere=everywhere, witnesses=bool(voters))
     )
     for node, role in sorted(shown.roles.items(), key=lambda item: (item[1], item[0])):
@@ -101,7 +101,7 @@ def _pin_as(group: GroupId, members: Desired) -> Pin:
     return Pin(group=group, roles=roles)
 
 
-def _wish(
+def _requested(
     context: AdminContext, request: pb.ChangeMembersRequest, status: GroupStatus, present: Pin | None
 ) -> tuple[Pin | None, tuple[str, ...]]:
     """The members wanted after this, None for whoever the cluster thinks best; and remarks."""
@@ -109,8 +109,10 @@ def _wish(
         return None, (TURNING,) if request.voters else ()
     node = node_named(context.meta.view.topology(), request.node).node
     base = present or pins.as_it_is(status.group, status.configuration)
-    wished = _changed(base, request, node)
-    return wished, pins.judge(status.configuration, wished, reachable=_reachable(context, status), force=request.force)
+    requested = _changed(base, request, node)
+    return requested, pins.judge(
+        status.configuration, requested, reachable=_reachable(context, status), force=request.force
+    )
 
 
 def _changed(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
@@ -132,9 +134,9 @@ def _reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
     """Members heard of lately, and nodes that are up and no members yet."""
     members = {m.member.node: m for m in status.members}
     up = {row.node for row in context.meta.view.topology().nodes if row.liveness is Liveness.UP} - set(members)
-    heard = {
+    reachable = {
         node
         for node, member in members.items()
         if node == context.node or member.last_contact_seconds <= REACHABLE_SECONDS
     }
-    return frozenset(up | heard)
+    return frozenset(up | reachable)

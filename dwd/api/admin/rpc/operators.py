@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import operators
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import hex_id, stamp_ms
@@ -17,15 +13,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import operators_pb2 as pb
 from dwd.pb.admin.v1 import operators_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class OperatorsServicer(operators_pb2_grpc.OperatorsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
     async def AddOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
         issued = await operators.add_operator(
             self._context,

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any
-
-import grpc
 
 from dwd.api.admin.context import OPERATOR, AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.blocks import StoredBlock, lies_in_depot
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
@@ -23,18 +21,12 @@ from dwd.objects.core.version_names import parse_version
 from dwd.pb.admin.v1 import placement_pb2 as pb
 from dwd.pb.admin.v1 import placement_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 BLOCKS_PER_PAGE = 32
 OFFSET_MAX = 2**62
 """SQLite's integers end soon after."""
 
 
-class PlacementServicer(placement_pb2_grpc.PlacementServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):
     async def LocateObject(self, request: pb.LocateObjectRequest, context: Context) -> pb.ObjectPlacement:
         node, bucket, key = self._context, request.bucket, request.key
         KEY.check(key)
@@ -71,8 +63,8 @@ def _block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlacement:
     if not lies_in_depot(row.profile):
         found.fragments.extend(_fragments(context, row))
         found.needed = parse_scheme(row.profile).data
-        if verdict := context.healing.walker.verdict(row):
-            found.state, found.survives = _state(verdict), verdict.survives
+        if assessment := context.healing.walker.verdict(row):
+            found.state, found.survives = _state(assessment), assessment.survives
     return found
 
 
@@ -92,7 +84,7 @@ def _fragments(context: AdminContext, row: StoredBlock) -> Iterator[pb.FragmentP
         yield found
 
 
-def _state(verdict: BlockNeeds) -> str:
-    if verdict.survives < 0:
+def _state(assessment: BlockNeeds) -> str:
+    if assessment.survives < 0:
         return "unreadable"
-    return "exposed" if verdict.exposed else "degraded" if verdict.degraded else "whole"
+    return "exposed" if assessment.exposed else "degraded" if assessment.degraded else "whole"

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import profiles
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.limits import SMALL_BLOCK_BYTES
 from dwd.base.policy import AUTO, tier_name
@@ -19,15 +15,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import profiles_pb2 as pb
 from dwd.pb.admin.v1 import profiles_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class ProfilesServicer(profiles_pb2_grpc.ProfilesServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
     async def ListProfiles(self, request: pb.ListProfilesRequest, context: Context) -> pb.ListProfilesReply:
         domains = profiles.domains(self._context)
         return pb.ListProfilesReply(

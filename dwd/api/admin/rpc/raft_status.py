@@ -6,16 +6,15 @@ What each member's own node says stands beside it, so that a leader's word and a
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Iterable
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import ask_nodes
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, group_kind, hex_id
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.core.membership import outstanding, pin_of, wanted
-from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 from dwd.raft.core.types import Member, MemberRole, Role
@@ -32,13 +31,12 @@ async def raft_status(context: AdminContext, groups: Collection[GroupId], *, loc
     if local:
         return here(context, groups)
     rows = context.meta.view.topology().nodes
-    answers = await asyncio.gather(*(_ask(context, row.node, groups) for row in rows))
-    heard = {row.node: answer for row, answer in zip(rows, answers, strict=True) if answer is not None}
+    replies = await _ask(context, groups, [row.node for row in rows])
     reply = pb.RaftStatusReply(answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch)
-    reply.nodes.extend(_node(row, heard.get(row.node)) for row in rows)
-    wanted = _wanted(context, groups, heard.values())
+    reply.nodes.extend(_node(row, replies.get(row.node)) for row in rows)
+    wanted = _wanted(context, groups, replies.values())
     replicas: dict[int, list[pb.RaftReplica]] = {group: [] for group in wanted}
-    for answer in heard.values():
+    for answer in replies.values():
         for replica in answer.replicas:
             if replica.group in replicas:
                 replicas[replica.group].append(replica)
@@ -48,9 +46,10 @@ async def raft_status(context: AdminContext, groups: Collection[GroupId], *, loc
 
 async def not_held(context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]) -> tuple[int, bool]:
     """Counts the groups that these nodes do not report, and says if a silent one may hold any. It wakes no group."""
-    answers = await asyncio.gather(*(_ask(context, node, groups) for node in nodes)) if groups else []
-    missing = groups - {GroupId(one.group) for answer in answers if answer is not None for one in answer.replicas}
-    return len(missing), bool(missing) and any(answer is None for answer in answers)
+    asked = set(nodes)
+    answers = await _ask(context, groups, asked) if groups else {}
+    missing = groups - {GroupId(one.group) for answer in answers.values() for one in answer.replicas}
+    return len(missing), bool(missing) and len(answers) < len(asked)
 
 
 def here(context: AdminContext, groups: Collection[GroupId]) -> pb.RaftStatusReply:
@@ -77,34 +76,31 @@ def _add_aim(made: pb.RaftReplica, status: GroupStatus, topology: Topology) -> N
         return
     names = {row.node: row.name for row in topology.nodes}
     members = {m.member.node: m for m in status.members}
-    told = []
+    info = []
     for node, what in left[:DOING_MAX]:
         member = members.get(node)
         learns = member is not None and member.member.role is MemberRole.LEARNER and not member.caught_up
         behind = f", {max(0, status.last - member.match):,} entries behind" if member is not None and learns else ""
-        told.append(f"{names.get(node) or hex_id(node)} {what}{behind}")
-    made.doing = "; ".join(told) + (f"; and {len(left) - DOING_MAX} more" if len(left) > DOING_MAX else "")
+        info.append(f"{names.get(node) or hex_id(node)} {what}{behind}")
+    made.doing = "; ".join(info) + (f"; and {len(left) - DOING_MAX} more" if len(left) > DOING_MAX else "")
 
 
 def _wanted(
-    context: AdminContext, groups: Collection[GroupId], heard: Iterable[pb.RaftStatusReply]
+    context: AdminContext, groups: Collection[GroupId], replies: Iterable[pb.RaftStatusReply]
 ) -> tuple[GroupId, ...]:
-    known = {*context.meta.groups(), *(GroupId(r.group) for a in heard for r in a.replicas)}
+    known = {*context.meta.groups(), *(GroupId(r.group) for a in replies for r in a.replicas)}
     unknown = sorted(set(groups) - known)
     if unknown:
         raise NotFound("raft.no_group", f"there is no group {unknown[0]}", hint="`dwctl raft status` shows the groups")
     return tuple(sorted(groups or known))
 
 
-async def _ask(context: AdminContext, node: NodeId, groups: Collection[GroupId]) -> pb.RaftStatusReply | None:
-    if node == context.node:
-        return here(context, groups)
+async def _ask(
+    context: AdminContext, groups: Collection[GroupId], nodes: Collection[NodeId]
+) -> dict[NodeId, pb.RaftStatusReply]:
     request = pb.RaftStatusRequest(groups=groups, local=True)
-    try:
-        stub = consensus_pb2_grpc.ConsensusStub(context.channels.to(node))
-        return await call(stub.RaftStatus, request, seconds=PEER_SECONDS, mutation=False)
-    except DwError:
-        return None
+    own = here(context, groups) if context.node in nodes else pb.RaftStatusReply()
+    return await ask_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)
 
 
 def _self(context: AdminContext) -> pb.RaftNode:
@@ -120,11 +116,11 @@ def _self(context: AdminContext) -> pb.RaftNode:
 
 
 def _node(row: NodeRow, answer: pb.RaftStatusReply | None) -> pb.RaftNode:
-    told = pb.RaftNode()
+    info = pb.RaftNode()
     if answer is not None and answer.nodes:  # a node of an earlier version tells nothing of itself
-        told.CopyFrom(answer.nodes[0])
-    told.id, told.name, told.state = hex_id(row.node), row.name, _node_state(row, answer is not None)
-    return told
+        info.CopyFrom(answer.nodes[0])
+    info.id, info.name, info.state = hex_id(row.node), row.name, _node_state(row, answer is not None)
+    return info
 
 
 def _node_state(row: NodeRow, answered: bool) -> str:
@@ -150,17 +146,17 @@ def _group(group: GroupId, replicas: list[pb.RaftReplica]) -> pb.RaftGroup:
     made.version = voice.version or max(r.version for r in replicas)  # a witness that leads knows none
     own = {r.replica: r for r in replicas}
     for member in voice.members:
-        told = made.members.add()
-        told.CopyFrom(member)
+        info = made.members.add()
+        info.CopyFrom(member)
         if member.replica in own:
-            told.own.CopyFrom(own[member.replica])
-            del told.own.members[:]
-        _judge(told, led=bool(leading))
+            info.own.CopyFrom(own[member.replica])
+            del info.own.members[:]
+        _assess(info, led=bool(leading))
         made.joint = made.joint or member.outgoing
     return made
 
 
-def _judge(member: pb.RaftMember, *, led: bool) -> None:
+def _assess(member: pb.RaftMember, *, led: bool) -> None:
     """The worst that leader and node say of it, in one word."""
     if member.HasField("own"):
         if member.own.quarantined:
@@ -208,16 +204,16 @@ def replica_message(node: NodeId, status: GroupStatus, missing: frozenset[NodeId
 
 def _add_members(made: pb.RaftReplica, status: GroupStatus, missing: frozenset[NodeId]) -> None:
     leads = status.role is Role.LEADER
-    seen = {m.member.replica: m for m in status.members}
+    by_replica = {m.member.replica: m for m in status.members}
     for member in [one.member for one in status.members] or status.configuration.members:
-        told = made.members.add()
-        told.CopyFrom(member_message(member))
-        told.outgoing = member.replica in status.configuration.outgoing
-        found = seen.get(member.replica)
+        info = made.members.add()
+        info.CopyFrom(member_message(member))
+        info.outgoing = member.replica in status.configuration.outgoing
+        found = by_replica.get(member.replica)
         if leads and found is not None:
-            _tell_progress(told, found, status.last, own=member.replica == status.replica)
+            _add_progress(info, found, status.last, own=member.replica == status.replica)
         if leads and member.node in missing:
-            told.state = "missing"
+            info.state = "missing"
 
 
 def member_message(member: Member) -> pb.RaftMember:
@@ -231,15 +227,15 @@ def member_message(member: Member) -> pb.RaftMember:
     )
 
 
-def _tell_progress(told: pb.RaftMember, found: MemberStatus, last: LogIndex, *, own: bool) -> None:
-    told.state = "leader" if own else found.state or "unknown"
-    told.match_index = found.match
-    told.lag_entries = max(0, last - found.match)
-    told.relayed = found.relayed
-    told.caught_up = own or found.caught_up
-    told.last_contact_seconds = min(found.last_contact_seconds, CONTACT_SECONDS_MAX)
+def _add_progress(info: pb.RaftMember, found: MemberStatus, last: LogIndex, *, own: bool) -> None:
+    info.state = "leader" if own else found.state or "unknown"
+    info.match_index = found.match
+    info.lag_entries = max(0, last - found.match)
+    info.relayed = found.relayed
+    info.caught_up = own or found.caught_up
+    info.last_contact_seconds = min(found.last_contact_seconds, CONTACT_SECONDS_MAX)
     if found.sending is not None:
-        told.snapshot.CopyFrom(_transfer(found.sending))
+        info.snapshot.CopyFrom(_transfer(found.sending))
 
 
 def _transfer(progress: SnapshotProgress) -> pb.SnapshotTransfer:

@@ -11,6 +11,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import structlog
 
@@ -38,6 +39,7 @@ from dwd.raft.quorum_loss.plan import (
     make_plan,
     next_epoch,
 )
+from dwd.runtime.concurrency import map_concurrent
 
 COMMIT_SECONDS = 300.0
 """A survivor may have much to apply."""
@@ -175,7 +177,7 @@ async def _ask_all(context: AdminContext) -> list[_Answer]:
         new = [node for node in dict.fromkeys(context.known_nodes()) if node not in asked]
         if not new:
             break
-        asked.update(zip(new, await asyncio.gather(*(_ask(context, node) for node in new)), strict=True))
+        asked.update(zip(new, await map_concurrent(new, partial(_ask, context)), strict=True))
     return [answer for answer in asked.values() if answer is not None]
 
 
@@ -210,10 +212,10 @@ def _require_lost(context: AdminContext, plan: RecoveryPlan) -> None:
     if not plan.groups:
         names = _names(context)
         moved = [f"{names.get(hint.node, hex_id(hint.node))} at {hint.address}" for hint in context.finder.moved()]
-        told = f"; {', '.join(moved)}: found at new addresses, of which the cluster learns by itself" if moved else ""
+        text = f"; {', '.join(moved)}: found at new addresses, of which the cluster learns by itself" if moved else ""
         raise SafetyRefused(
             "recover.quorum_alive",
-            f"all {len(plan.alive)} groups have a leader, or voters that can elect one{told}",
+            f"all {len(plan.alive)} groups have a leader, or voters that can elect one{text}",
             hint="nothing has to be given up; if nodes were lost just now, look again in a few seconds; "
             "see `dwctl raft status`",
         )
@@ -284,7 +286,7 @@ async def _prepare(
             return error
         return None
 
-    for node, error in zip(nodes, await asyncio.gather(*map(one, nodes)), strict=True):
+    for node, error in zip(nodes, await map_concurrent(nodes, one), strict=True):
         if isinstance(error, Conflict):
             raise error
         if error is not None:

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
-
-import grpc
 
 from dwd.api.admin import regions
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.crdt.clock import region_of
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import job_name
@@ -22,15 +19,8 @@ from dwd.regions.accounts import clashes
 from dwd.regions.failover.seed_job import SeedKind
 from dwd.regions.membership.config_paxos import STEP_SECONDS
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class RegionsServicer(regions_pb2_grpc.RegionsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
     async def InitRegion(self, request: pb.InitRegionRequest, context: Context) -> pb.RegionInfo:
         deadline = self._context.deadline()
         endpoints = await regions.own_endpoints(self._context, tuple(request.endpoints), untried=request.untried)
@@ -64,29 +54,27 @@ class RegionsServicer(regions_pb2_grpc.RegionsServicer):
 
     async def BelieveRoster(self, request: pb.BelieveRosterRequest, context: Context) -> pb.ListRegionsReply:
         paxos, deadline = self._context.regions.paxos, self._context.deadline()
-        charter = await paxos.change(lambda same: same, believed=request.fingerprint, deadline=deadline)
-        return pb.ListRegionsReply(regions=map(self._info, charter.regions), revision=charter.revision)
+        config = await paxos.change(lambda same: same, believed=request.fingerprint, deadline=deadline)
+        return pb.ListRegionsReply(regions=map(self._info, config.regions), revision=config.revision)
 
     async def ListRegions(self, request: pb.ListRegionsRequest, context: Context) -> pb.ListRegionsReply:
         before = self._context.meta.view.federation()
         if before is None:
             return pb.ListRegionsReply()
         answers = await self._context.regions.gossip.greet_all(before)
-        charter = (self._context.meta.view.federation() or before).charter
-        infos = [
-            self._info(one, answers.get(one.name) if one in charter.members() else None) for one in charter.regions
-        ]
-        return pb.ListRegionsReply(regions=infos, revision=charter.revision)
+        config = (self._context.meta.view.federation() or before).charter
+        infos = [self._info(one, answers.get(one.name) if one in config.members() else None) for one in config.regions]
+        return pb.ListRegionsReply(regions=infos, revision=config.revision)
 
     async def SetRegion(self, request: pb.SetRegionRequest, context: Context) -> pb.RegionInfo:
-        wish = regions.RegionSpec(
+        spec = regions.RegionSpec(
             endpoints=tuple(request.endpoints),
             s3_url=request.s3_url if request.HasField("s3_url") else None,
             labels=tuple(request.labels),
             priority=request.priority if request.HasField("priority") else None,
             paused=request.paused if request.HasField("paused") else None,
         )
-        return self._info(await regions.set_region(self._context, request.name, wish))
+        return self._info(await regions.set_region(self._context, request.name, spec))
 
     async def ShowAccounts(self, request: pb.ShowAccountsRequest, context: Context) -> pb.ShowAccountsReply:
         deadline = self._context.deadline()

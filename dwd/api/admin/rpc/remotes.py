@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import remotes
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import job_name, stamp_ms
 from dwd.meta.core.control.rows import RemoteRow
 from dwd.net.rpc.guard import peer_of
@@ -17,15 +13,8 @@ from dwd.objects.transfer.remote_features import features_of
 from dwd.pb.admin.v1 import remotes_pb2 as pb
 from dwd.pb.admin.v1 import remotes_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class RemotesServicer(remotes_pb2_grpc.RemotesServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
     async def SetRemote(self, request: pb.SetRemoteRequest, context: Context) -> pb.RemoteInfo:
         spec = remotes.RemoteSpec(
             name=request.name,

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
-from typing import Any
-
-import grpc
 
 from dwd.api.admin import joins, keys, profiles, users
 from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc import objects, settings, status, workers
+from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.scopes import covers, scope_of
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.ids import NodeId, parse_hex_id, stamp_ms
@@ -29,21 +27,8 @@ from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class AdminServicer(admin_pb2_grpc.AdminServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
-    async def ClusterStatus(self, request: pb.ClusterStatusRequest, context: Context) -> pb.ClusterStatusReply:
-        return await status.cluster_status(self._context)
-
-    async def NodeStatus(self, request: pb.NodeStatusRequest, context: Context) -> pb.NodeStatusReply:
-        return await status.node_status(self._context)
-
+class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def CreateJoinToken(self, request: pb.CreateJoinTokenRequest, context: Context) -> pb.CreateJoinTokenReply:
         made = await joins.create_token(self._context, minutes=request.minutes)
         return pb.CreateJoinTokenReply(token=made.token, token_id=made.token_id, expires_unix_ms=made.expires_unix_ms)
@@ -52,7 +37,7 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
         peer = peer_of(context)
         if peer.kind is not PeerKind.JOIN:
             raise PermissionDenied("token.needed", "joining takes a join token's certificate")
-        newcomer = JoiningNode(
+        joining = JoiningNode(
             node=NodeId(parse_hex_id(request.node_id)),
             name=request.name,
             request=request.certificate_request,
@@ -61,13 +46,13 @@ class AdminServicer(admin_pb2_grpc.AdminServicer):
             domain=Domain(region=request.region, zone=request.zone, rack=request.rack),
             version_newest=max(OLDEST, request.version_newest),
         )
-        welcome = await joins.join(self._context, peer.name, newcomer)
+        admitted = await joins.join(self._context, peer.name, joining)
         return pb.JoinReply(
             cluster_id=self._context.cluster,
-            certificate=welcome.certificate,
-            authority=welcome.authority,
-            sealed_keyring=welcome.sealed_keyring,
-            nodes=[status.node_info(row) for row in welcome.topology.nodes],
+            certificate=admitted.certificate,
+            authority=admitted.authority,
+            sealed_keyring=admitted.sealed_keyring,
+            nodes=[status.node_info(row) for row in admitted.topology.nodes],
         )
 
     async def ListWorkers(self, request: pb.ListWorkersRequest, context: Context) -> pb.ListWorkersReply:

@@ -68,9 +68,9 @@ def add_stats(
     buckets: int | None,
 ) -> None:
     """Adds the totals, or else the last known values. `buckets` is None if the control group's replica is stale."""
-    told = [figures for answer in answers for figures in _told_by(answer)]
+    reported = [figures for answer in answers for figures in _figures_in(answer)]
     reply.by_shard = True
-    led = {figures.group: figures for figures in told if figures.leads}
+    led = {figures.group: figures for figures in reported if figures.leads}
     reply.unknown_shards.extend(group for group in shards if group not in led)
     uncounted = {group for answer in answers for group in answer.uncounted_shards}
     reply.uncounted_shards.extend(sorted(uncounted & set(shards)))
@@ -82,10 +82,10 @@ def add_stats(
             reply.redundancy.blocks_degraded = sum(answer.redundancy.blocks_degraded for answer in answers)
             reply.redundancy.blocks_at_risk = sum(answer.redundancy.blocks_at_risk for answer in answers)
     else:
-        _add_last_known(reply, shards, told)
+        _add_last_known(reply, shards, reported)
 
 
-def _told_by(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
+def _figures_in(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
     """Returns a node's statistics per shard. An older daemon reports only totals for the shards that it leads. These
     are attributed to its first shard, so that the cluster totals are correct.
     """
@@ -108,9 +108,11 @@ def _is_led_by(group: pb.GroupInfo, node: str) -> bool:
     return any(member.node == node and member.state == "leader" for member in group.members)
 
 
-def _add_last_known(reply: pb.ClusterStatusReply, shards: Sequence[GroupId], told: Iterable[pb.ShardFigures]) -> None:
+def _add_last_known(
+    reply: pb.ClusterStatusReply, shards: Sequence[GroupId], reported: Iterable[pb.ShardFigures]
+) -> None:
     best: dict[int, pb.ShardFigures] = {}
-    for figures in told:
+    for figures in reported:
         known = best.get(figures.group)
         if known is None or _rank(figures) < _rank(known):
             best[figures.group] = figures

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import PEER_SECONDS
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.leaders import from_node
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, hex_id, job_name
@@ -27,16 +25,10 @@ from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import shards_pb2 as pb
 from dwd.pb.admin.v1 import shards_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 HOT_SHARDS_MAX = 16
 
 
-class ShardsServicer(shards_pb2_grpc.ShardsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
     async def ListShards(self, request: pb.ListShardsRequest, context: Context) -> pb.ListShardsReply:
         return await self.listing()
 
@@ -101,7 +93,7 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
 
     async def ExplainShardMode(self, request: pb.ExplainShardModeRequest, context: Context) -> pb.ExplainShardModeReply:
         own, rules = self._context, self._rules()
-        (ledger, _), shards = await own.shards.store.ledger(), await own.shards.survey.shards()
+        (budget, _), shards = await own.shards.store.ledger(), await own.shards.survey.shards()
         now_ms = own.clock.unix_ms()
         return pb.ExplainShardModeReply(
             chosen=rules.chosen,
@@ -113,9 +105,9 @@ class ShardsServicer(shards_pb2_grpc.ShardsServicer):
             limits=rules.limits(),
             window_seconds=rules.window_seconds,
             gap_seconds=rules.gap_seconds,
-            gap_left_seconds=ledger.gap_left_seconds(now_ms, rules.gap_seconds),
+            gap_left_seconds=budget.gap_left_seconds(now_ms, rules.gap_seconds),
             budget_keys=daily_budget(sum(shard.objects for shard in shards), rules.budget_share),
-            spent_keys=ledger.spent(now_ms),
+            spent_keys=budget.spent(now_ms),
         )
 
     async def ListShardDecisions(

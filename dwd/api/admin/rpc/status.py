@@ -2,34 +2,42 @@
 
 from __future__ import annotations
 
-import asyncio
 import resource
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.operators import operator_alarms
 from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.regions import summary
+from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
 from dwd.api.admin.rpc.certificates import authority_infos, certificate_alarms, certificate_info, is_urgent
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, buckets_known
 from dwd.api.plugins.access import role_name
-from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.blocks.placement.stored import single_copy_buckets
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
-from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
 from dwd.raft.core.types import MemberRole, Role
 from dwd.raft.status import GroupStatus
 
 PAGE_BYTES = resource.getpagesize()
+
+
+class StatusServicer(Servicer):
+    """The methods of the Admin service that are called on an idle cluster too."""
+
+    async def ClusterStatus(self, request: pb.ClusterStatusRequest, context: Context) -> pb.ClusterStatusReply:
+        return await cluster_status(self._context)
+
+    async def NodeStatus(self, request: pb.NodeStatusRequest, context: Context) -> pb.NodeStatusReply:
+        return await node_status(self._context)
 
 
 async def node_status(context: AdminContext) -> pb.NodeStatusReply:
@@ -87,8 +95,12 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
 async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     """Every node is asked at once; who does not answer in time is shown as unreachable."""
     topology = context.meta.view.topology()
-    answers = await asyncio.gather(*(_ask(context, row.node) for row in topology.nodes))
-    heard = {row.node: answer for row, answer in zip(topology.nodes, answers, strict=True) if answer is not None}
+    replies: dict[NodeId, pb.NodeStatusReply] = await ask_nodes(
+        context,
+        lambda to: admin_pb2_grpc.AdminStub(to).NodeStatus,
+        pb.NodeStatusRequest(),
+        lambda: node_status(context),
+    )
     reply = pb.ClusterStatusReply(
         cluster_id=context.cluster, answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch
     )
@@ -100,7 +112,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     reply.redundancy.single_copy_buckets = single_copy_buckets(context.meta.view, context.topology)
-    add_answers(reply, topology, context.meta.groups(), heard, buckets=buckets_known(context))
+    add_answers(reply, topology, context.meta.groups(), replies, buckets=buckets_known(context))
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     for add in await CLUSTER_STATUS.in_use(context):
@@ -115,17 +127,17 @@ def add_answers(
     reply: pb.ClusterStatusReply,
     topology: Topology,
     groups: Sequence[GroupId],
-    heard: dict[NodeId, pb.NodeStatusReply],
+    replies: dict[NodeId, pb.NodeStatusReply],
     *,
     buckets: int | None,
 ) -> None:
     """Fills in nodes, devices, groups, figures and health from what the nodes answered."""
-    _add_nodes(reply, topology, heard)
+    _add_nodes(reply, topology, replies)
     _add_absences(reply, topology)
-    _add_devices(reply, topology, heard)
-    _add_groups(reply, groups, heard.values())
-    _add_quarantines(reply, heard)
-    add_stats(reply, [group for group in groups if group_kind(group) == "shard"], heard.values(), buckets=buckets)
+    _add_devices(reply, topology, replies)
+    _add_groups(reply, groups, replies.values())
+    _add_quarantines(reply, replies)
+    add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
     assess_health(reply)
 
 
@@ -138,21 +150,11 @@ def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) ->
     reply.reasons.extend(operator_alarms(in_force, reply.now_unix_ms))
 
 
-async def _ask(context: AdminContext, node: NodeId) -> pb.NodeStatusReply | None:
-    if node == context.node:
-        return await node_status(context)
-    try:
-        stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
-        return await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=PEER_SECONDS, mutation=False)
-    except DwError:
-        return None
-
-
-def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
+def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
     for row in topology.nodes:
         info = node_info(row)
-        if row.node in heard:
-            info.MergeFrom(heard[row.node].node)
+        if row.node in replies:
+            info.MergeFrom(replies[row.node].node)
         else:
             info.state = "down" if row.liveness is Liveness.DOWN else "unreachable"
         reply.nodes.append(info)
@@ -168,12 +170,12 @@ def _add_absences(reply: pb.ClusterStatusReply, topology: Topology) -> None:
         infos[node].failed_over = True
 
 
-def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
-    told = {device.id: device for answer in heard.values() for device in answer.devices}
+def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
+    reported = {device.id: device for answer in replies.values() for device in answer.devices}
     for row in topology.devices:
         info = pb.DeviceInfo(id=hex_id(row.device), node=hex_id(row.node), weight=row.weight, reason=row.reason)
-        if hex_id(row.device) in told:
-            info.MergeFrom(told[hex_id(row.device)])
+        if hex_id(row.device) in reported:
+            info.MergeFrom(reported[hex_id(row.device)])
         elif row.state is DeviceState.ACTIVE:
             info.state = "unreachable"
         if row.state is not DeviceState.ACTIVE:
@@ -195,17 +197,17 @@ def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers
     )
 
 
-def _add_quarantines(reply: pb.ClusterStatusReply, heard: dict[NodeId, pb.NodeStatusReply]) -> None:
+def _add_quarantines(reply: pb.ClusterStatusReply, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
     """What a replica's own node knows of it, and its leader does not; and what a leader cannot mend."""
-    told: dict[int, dict[str, pb.GroupInfo]] = {}
-    for node, answer in heard.items():
+    reported: dict[int, dict[str, pb.GroupInfo]] = {}
+    for node, answer in replies.items():
         for view in answer.groups:
             if view.quarantined or view.alarm:
-                told.setdefault(view.group, {})[hex_id(node)] = view
-    for group in (one for one in reply.groups if one.group in told):
+                reported.setdefault(view.group, {})[hex_id(node)] = view
+    for group in (one for one in reply.groups if one.group in reported):
         group.quarantined = ""
         for member in group.members:
-            own = told[group.group].get(member.node)
+            own = reported[group.group].get(member.node)
             if own is not None and own.quarantined:
                 member.state = "quarantined"
                 group.quarantined = own.quarantined

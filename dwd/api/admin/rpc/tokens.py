@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-import grpc
-
 from dwd.api.admin import tokens
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import tokens_pb2 as pb
 from dwd.pb.admin.v1 import tokens_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 _ACCESS_NAMES = {access: name for name, access in tokens.ACCESSES.items()}
 
 
-class TokensServicer(tokens_pb2_grpc.TokensServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class TokensServicer(Servicer, tokens_pb2_grpc.TokensServicer):
     async def CreateToken(self, request: pb.CreateTokenRequest, context: Context) -> pb.Token:
         row, word = await tokens.create_token(
             self._context,

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import Any
 
-import grpc
-
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.admission import Admission
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
@@ -24,18 +21,11 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import topology_pb2 as pb
 from dwd.pb.admin.v1 import topology_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
-
 GOALS_MAX = 500
 """One page lists at most so many goals."""
 
 
-class TopologyServicer(topology_pb2_grpc.TopologyServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
     async def ShowTree(self, request: pb.ShowTreeRequest, context: Context) -> pb.ShowTreeReply:
         if request.down_to not in {"", *LEVELS}:
             hint = f"one of {', '.join(LEVELS)}"
@@ -91,8 +81,8 @@ class TopologyServicer(topology_pb2_grpc.TopologyServicer):
         return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
 
     async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:
-        door = self._context.survival.door
-        return pb.TellTrafficReply(closed=door.admission() is Admission.CLOSED, requests=door.requests())
+        listener = self._context.survival.door
+        return pb.TellTrafficReply(closed=listener.admission() is Admission.CLOSED, requests=listener.requests())
 
 
 def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:

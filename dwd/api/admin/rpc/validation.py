@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
-
-import grpc
 
 from dwd.api.admin import bucket_rules
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context
+from dwd.api.plugins.registry import REGISTERED
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Declared, declared, declared_as
 from dwd.objects.core.content_rules import ContentRules
@@ -16,13 +15,29 @@ from dwd.objects.core.names import NEW_KEY
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import validation_pb2 as pb
 from dwd.pb.admin.v1 import validation_pb2_grpc
+from dwd.runtime import lazy
 
-Context = grpc.aio.ServicerContext[Any, Any]
+BUILT_IN_FIELDS = (
+    "dwd.api.admin.users:_USER_NAME",
+    "dwd.api.rest.exchange:IDEMPOTENCY_KEY",
+    "dwd.api.s3.core.object_headers:_VALUE",
+    "dwd.api.s3.core.parameters:_ENCODING_TYPE",
+    "dwd.net.pki.peers:NAME",
+    "dwd.objects.access.document:PolicyField",
+    "dwd.objects.core.names:KEY",
+    "dwd.regions.membership.core.config_changes:REGION_NAME",
+)
+"""The storage system's own `Feature.declared_fields`."""
+
+
+async def validation_servicer(context: AdminContext) -> ValidationServicer:
+    """Loads all modules that declare fields, because a field is known only once its module is imported."""
+    for reference in (*BUILT_IN_FIELDS, *(one for feature in REGISTERED.values() for one in feature.declared_fields)):
+        await lazy.load(reference)
+    return ValidationServicer(context)
 
 
 class ValidationServicer(validation_pb2_grpc.ValidationServicer):
-    """One a node."""
-
     def __init__(self, context: AdminContext) -> None:
         self._context = context
         self._trying = asyncio.Lock()

@@ -23,12 +23,12 @@ async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
     found, heal, settings = await asyncio.gather(
         status.cluster_status(context), healing.cluster_healing(context), all_on_nodes(context)
     )
-    seen = snapshot_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
-    return with_pending(seen, settings, context.meta.view.topology(), context.jobs.live(), found.now_unix_ms)
+    snapshot = snapshot_of(found, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    return with_pending(snapshot, settings, context.meta.view.topology(), context.jobs.live(), found.now_unix_ms)
 
 
 def with_pending(
-    seen: ClusterSnapshot,
+    snapshot: ClusterSnapshot,
     settings: Iterable[settings_pb2.SettingOnNode],
     topology: Topology,
     live: Sequence[JobRow],
@@ -39,11 +39,11 @@ def with_pending(
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
     waits = {one.row.name: one.waits_for or "it is due, and goes once its removal is found safe" for one in dead}
     nodes = []
-    for node in seen.nodes:
-        told = behind.get(node.name, settings_pb2.SettingOnNode())
-        unapplied = tuple(dict.fromkeys(told.behind))
-        nodes.append(replace(node, unapplied=unapplied, unapplied_why=told.why, autopilot=waits.get(node.name, "")))
-    return replace(seen, nodes=tuple(nodes))
+    for node in snapshot.nodes:
+        reported = behind.get(node.name, settings_pb2.SettingOnNode())
+        unapplied = tuple(dict.fromkeys(reported.behind))
+        nodes.append(replace(node, unapplied=unapplied, unapplied_why=reported.why, autopilot=waits.get(node.name, "")))
+    return replace(snapshot, nodes=tuple(nodes))
 
 
 def snapshot_of(

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import asdict
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.api.admin.rpc.base import ask_nodes
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.lookup import node_named
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.pacing import PACE_FULL, PACE_MAX
 
 
@@ -36,19 +37,13 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
     )
     if local:
         return mine
-    others = [row.node for row in context.meta.view.topology().nodes if row.node != context.node]
-    for reply in await asyncio.gather(*(_ask(context, node) for node in others)):
-        if reply is not None:
+    request = pb.ListWorkersRequest(local=True)
+    for reply in (
+        await ask_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, mine)
+    ).values():
+        if reply is not mine:
             mine.MergeFrom(reply)
     return mine
-
-
-async def _ask(context: AdminContext, node: NodeId) -> pb.ListWorkersReply | None:
-    try:
-        stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
-        return await call(stub.ListWorkers, pb.ListWorkersRequest(local=True), seconds=PEER_SECONDS, mutation=False)
-    except DwError:
-        return None
 
 
 async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.SetWorkerReply:
@@ -61,9 +56,9 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
         )
     topology = context.meta.view.topology()
     chosen = [node_named(topology, request.node)] if request.node else topology.nodes
-    outcomes = await asyncio.gather(*(_set(context, row.node, request) for row in chosen), return_exceptions=True)
+    outcomes = await map_concurrent(chosen, lambda row: _set(context, row.node, request))
     changed = sum(outcome for outcome in outcomes if isinstance(outcome, int))
-    failed = [(row, error) for row, error in zip(chosen, outcomes, strict=True) if isinstance(error, BaseException)]
+    failed = [(row, error) for row, error in zip(chosen, outcomes, strict=True) if isinstance(error, DwError)]
     for _, error in failed:
         if not isinstance(error, Unavailable | DeadlineExceeded | OutcomeUnknown):
             raise error
@@ -77,16 +72,18 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
     return pb.SetWorkerReply(changed=changed)
 
 
-async def _set(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest) -> int:
-    if node == context.node:
-        _set_here(context, request)
-        return 1
+async def _set(context: AdminContext, node: NodeId, request: pb.SetWorkerRequest) -> int | DwError:
     own = pb.SetWorkerRequest()
     own.CopyFrom(request)
     own.node = hex_id(node)
-    stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
-    reply = await call(stub.SetWorker, own, seconds=PEER_SECONDS, mutation=True)
-    return int(reply.changed)
+    try:
+        if node == context.node:
+            _set_here(context, request)
+            return 1
+        stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
+        return (await call(stub.SetWorker, own, seconds=PEER_SECONDS, mutation=True)).changed
+    except DwError as error:
+        return error
 
 
 def _set_here(context: AdminContext, request: pb.SetWorkerRequest) -> None:

@@ -9,13 +9,11 @@ from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
-from dwd.meta.workers.version import VERSION_MAX
+from dwd.meta.settings import VERSION_MAX
 from dwd.objects.lifecycle.core.days import DAY
-from dwd.objects.notifications.outbox_worker import OUTBOX_BYTES_MAX
-from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
-from dwd.regions.failover.isolation import WHEN_CUT_OFF
+from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION, OUTBOX_BYTES_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
-from dwd.regions.strong.unused_votes import DELETED_KEYS_MAX
+from dwd.regions.settings import DELETED_KEYS_MAX, WHEN_CUT_OFF
 
 BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     AUTOMATIC_LAYOUT,

@@ -16,7 +16,7 @@ from dwd.api.admin.settings.names import key_words, text_words
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, stamp_ms
 from dwd.base.remarks import kept_remark
 from dwd.base.settings.declaration import BAD_VALUE, AnySetting, Values
@@ -28,11 +28,10 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.meta.records import until_uncontended
 from dwd.net.middleware.current import changed
 
-ATTEMPTS = 10
-"""How many times a change is validated when other settings keep changing concurrently."""
-CHANGES_TOLD = 5
+CHANGES_SHOWN = 5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,17 +115,19 @@ async def apply_plan(
     """
     reason = kept_remark(reason, "settings.reason")
     await await_version(context, table.VERSION)
-    for _ in range(ATTEMPTS):
+    plan: Plan | None = None
+
+    async def attempt() -> tuple[Plan, int]:
+        nonlocal plan
+        if plan is not None:
+            snapshot = await read_snapshot(context)
+            if same := [row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits]:
+                raise _changed(context, snapshot, same)
         plan = await make_plan(context, planner, expected=expected)
-        try:
-            return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
-        except Conflict as error:
-            if error.code != "meta.settings_changed":
-                raise
-        snapshot = await read_snapshot(context)
-        if same := [row for row in snapshot.after(plan.version) if plan.pinned or row.key in plan.proposal.edits]:
-            raise _changed(context, snapshot, same)
-    raise Busy("settings.contended", "others keep changing the settings; nothing was changed", hint="try again")
+        return plan, await _commit(context, plan, by=by, reason=reason or plan.reason)
+
+    what = "the settings; nothing was changed"
+    return await until_uncontended(what, attempt, conflict="meta.settings_changed", busy="settings.contended")
 
 
 async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) -> int:
@@ -135,7 +136,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_depots_left(proposal))
+    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_remote_tiers_left(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         changed(key, proposal.before.setting(key), text)
@@ -147,7 +148,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     return receipts[0].count
 
 
-def _depots_left(proposal: Proposal) -> Iterable[SetSetting]:
+def _remote_tiers_left(proposal: Proposal) -> Iterable[SetSetting]:
     """Rewrites a tier's row when a storage class stops using it. That starts the grace period of its remote."""
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]
@@ -157,14 +158,14 @@ def _changed(context: AdminContext, snapshot: Snapshot, changes: Collection[Sett
     lines = [
         f"  version {row.version}, {format_time(stamp_ms(row.changed))}, {row.by}: {key_words(context, row.key)} "
         f"from {text_words(row.key, row.before) or 'unset'} to {text_words(row.key, row.after) or 'unset'}"
-        for row in list(changes)[:CHANGES_TOLD]
+        for row in list(changes)[:CHANGES_SHOWN]
     ]
-    if len(changes) > CHANGES_TOLD:
-        lines.append(f"  and {len(changes) - CHANGES_TOLD} more")
-    said = "were changed meanwhile, so nothing was done:" if lines else f"stand at version {snapshot.version}"
+    if len(changes) > CHANGES_SHOWN:
+        lines.append(f"  and {len(changes) - CHANGES_SHOWN} more")
+    text = "were changed meanwhile, so nothing was done:" if lines else f"stand at version {snapshot.version}"
     return Conflict(
         "settings.changed",
-        "\n".join((f"the settings {said}", *lines)),
+        "\n".join((f"the settings {text}", *lines)),
         hint="look at `dwctl settings history`, then run the command again if you still want it",
         version=snapshot.version,
     )

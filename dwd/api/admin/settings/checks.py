@@ -21,7 +21,7 @@ from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal
 from dwd.meta.core.control.lookup import node_name
-from dwd.meta.workers.version import VERSION_MAX
+from dwd.meta.settings import VERSION_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
 
 Check = Callable[[AdminContext, Values], None]

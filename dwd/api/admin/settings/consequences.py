@@ -47,11 +47,11 @@ def _storage(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for row in context.meta.view.buckets():
         buckets[moved(policy_of(row, proposal.after))].append(row.name)
-    told = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
-    told["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
+    described = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
+    described["new buckets"] = moved(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
     lines = [
         f"New objects in {whose} are stored as {new}, no longer as {old}."
-        for whose, (old, new) in told.items()
+        for whose, (old, new) in described.items()
         if old != new
     ]
     if lines:

@@ -36,55 +36,55 @@ class BlockSnapshot:
     verdict: BlockNeeds | None = None
     fragments_needed: int = 0
 
-    def is_readable(self, seen: ClusterSnapshot) -> bool:
-        serving = {device.id for device in seen.devices if device.state in SERVING}
+    def is_readable(self, snapshot: ClusterSnapshot) -> bool:
+        serving = {device.id for device in snapshot.devices if device.state in SERVING}
         return sum(device in serving for device in self.devices) >= self.fragments_needed
 
 
-def explain(seen: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
+def explain(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
     return Explanation(
         id=block.id,
         what="block",
-        standing=f"of {block.place} in shard {block.shard}, {block.profile}; {status_of(seen, block)}",
-        reasons=tuple(reasons(seen, block)),
-        subjects=(subjects.group(block.shard), *away(seen, block)),
+        standing=f"of {block.place} in shard {block.shard}, {block.profile}; {status_of(snapshot, block)}",
+        reasons=tuple(reasons(snapshot, block)),
+        subjects=(subjects.group(block.shard), *away(snapshot, block)),
     )
 
 
-def status_of(seen: ClusterSnapshot, block: BlockSnapshot) -> str:
-    verdict = block.verdict
-    if verdict is None:
+def status_of(snapshot: ClusterSnapshot, block: BlockSnapshot) -> str:
+    assessment = block.verdict
+    if assessment is None:
         return "its fragments are not judged here"
-    if not block.is_readable(seen):
+    if not block.is_readable(snapshot):
         return "not readable now"
-    if verdict.degraded or away(seen, block):
+    if assessment.degraded or away(snapshot, block):
         return "readable, with less redundancy than it should have"
     return "whole"
 
 
-def away(seen: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
+def away(snapshot: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
     """Returns the subjects of the nodes whose devices keep a fragment away."""
-    found = (device for device in seen.devices if device.id in block.devices and device.state not in SERVING)
+    found = (device for device in snapshot.devices if device.id in block.devices and device.state not in SERVING)
     return tuple(dict.fromkeys(subjects.node(device.node_name) for device in found))
 
 
-def reasons(seen: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
+def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
     """Yields what the block waits for."""
     about = "the block"
-    for device in seen.devices:
+    for device in snapshot.devices:
         if device.id in block.devices and device.state not in SERVING:
             what = f"device {device.id[:8]} of {device.node_name}, which is {device.state.replace('_', ' ')}"
             yield Reason(about=about, waits_for=what, next=f"dwctl why {device.id[:8]}")
-    verdict = block.verdict
-    parked = next((parked for parked in seen.parked if parked.block == block.id), None)
+    assessment = block.verdict
+    parked = next((parked for parked in snapshot.parked if parked.block == block.id), None)
     if parked is not None:
         again = format_duration(parked.again_seconds)
         what = f"its repair, which was tried {parked.tries} times and is tried again in {again}: {parked.reason}"
         yield Reason(about=about, waits_for=what, next=f"dwctl heal retry {block.id}")
-    elif verdict is None or not block.is_readable(seen):
+    elif assessment is None or not block.is_readable(snapshot):
         return
-    elif verdict.cause is not None:
-        yield Reason(about=about, waits_for=_REPAIRS[verdict.cause], next="dwctl heal status")
-    elif verdict.stranded or (verdict.degraded and not away(seen, block)):
+    elif assessment.cause is not None:
+        yield Reason(about=about, waits_for=_REPAIRS[assessment.cause], next="dwctl heal status")
+    elif assessment.stranded or (assessment.degraded and not away(snapshot, block)):
         what = "a device that takes a fragment and holds no other of the block"
         yield Reason(about=about, waits_for=what, next="add a device or a node, or start those that are down")

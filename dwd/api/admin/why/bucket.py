@@ -11,7 +11,7 @@ from dwd.base import subjects
 
 
 def explain(
-    seen: ClusterSnapshot, name: str, shards: Sequence[int], *, deleting: bool, jobs: tuple[Reason, ...]
+    snapshot: ClusterSnapshot, name: str, shards: Sequence[int], *, deleting: bool, jobs: tuple[Reason, ...]
 ) -> Explanation:
     """`shards`: the groups that hold it."""
     reasons: list[Reason] = []
@@ -19,12 +19,12 @@ def explain(
         waits_for = "its shards to agree that it is empty, which a worker asks them for"
         reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
     for number in shards:
-        if not seen.is_led(number):
-            reasons += group.reasons_of(seen, number)
-    served = [number for number in shards if seen.is_led(number)]
-    standing = "served" if len(served) == len(shards) else "not served" if not served else "served in part"
-    if seen.degraded:
-        what = f"repair: {seen.degraded} blocks of the cluster, of this bucket or others, are not as they should be"
+        if not snapshot.is_led(number):
+            reasons += group.reasons_of(snapshot, number)
+    served = [number for number in shards if snapshot.is_led(number)]
+    status = "served" if len(served) == len(shards) else "not served" if not served else "served in part"
+    if snapshot.degraded:
+        what = f"repair: {snapshot.degraded} blocks of the cluster, of this bucket or others, are not as they should be"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
     about = (subjects.bucket(name),)
-    return Explanation(id=name, what="bucket", standing=standing, reasons=(*reasons, *jobs), subjects=about)
+    return Explanation(id=name, what="bucket", standing=status, reasons=(*reasons, *jobs), subjects=about)

@@ -10,23 +10,25 @@ GROUPS_MAX = 8
 """So many groups are named, those without a leader first. One dead node may be a member of thousands."""
 
 
-def explain(seen: ClusterSnapshot) -> Explanation:
+def explain(snapshot: ClusterSnapshot) -> Explanation:
     """Explains the cluster: each node, group and device in trouble with its reasons, once; then what blocks lack."""
     reasons: list[Reason] = []
-    for found_node in seen.nodes:
-        reasons += node.explain(seen, found_node).reasons
-    worst_first = sorted(seen.groups, key=lambda one: seen.is_up(one.leader))
-    waiting = [found for one in worst_first if (found := tuple(group.reasons(seen, one)))]
+    for found_node in snapshot.nodes:
+        reasons += node.explain(snapshot, found_node).reasons
+    worst_first = sorted(snapshot.groups, key=lambda one: snapshot.is_up(one.leader))
+    waiting = [found for one in worst_first if (found := tuple(group.reasons(snapshot, one)))]
     reasons += (reason for found in waiting[:GROUPS_MAX] for reason in found)
     if more := len(waiting[GROUPS_MAX:]):
         reasons.append(Reason(about=f"each of {more:,} more groups", waits_for="a member", next="dwctl raft status"))
-    for found_device in seen.devices:
+    for found_device in snapshot.devices:
         if found_device.state != "unreachable":  # its node is named above
-            reasons += device.reasons(seen, found_device)
-    if seen.degraded:
-        what = f"{seen.degraded} blocks to be repaired"
+            reasons += device.reasons(snapshot, found_device)
+    if snapshot.degraded:
+        what = f"{snapshot.degraded} blocks to be repaired"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))
-    elif seen.degraded is None:
-        what = "new leaders to count their blocks" if seen.uncounted else "leaders that answer: it is not known"
+    elif snapshot.degraded is None:
+        what = "new leaders to count their blocks" if snapshot.uncounted else "leaders that answer: it is not known"
         reasons.append(Reason(about="redundancy", waits_for=what))
-    return Explanation(id=seen.name, what="cluster", standing=seen.health, reasons=tuple(dict.fromkeys(reasons)))
+    return Explanation(
+        id=snapshot.name, what="cluster", standing=snapshot.health, reasons=tuple(dict.fromkeys(reasons))
+    )

@@ -11,22 +11,22 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_duration
 
 
-def explain(seen: ClusterSnapshot, device: DeviceSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
-    standing = f"{device.state.replace('_', ' ')}, on {device.node_name}"
+def explain(snapshot: ClusterSnapshot, device: DeviceSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
+    status = f"{device.state.replace('_', ' ')}, on {device.node_name}"
     about = [subjects.device(int(device.id, 16))]
     about += [subjects.node(device.node_name)] if device.state == "unreachable" else []
-    waiting = (*reasons(seen, device), *jobs)
-    return Explanation(id=device.id, what="device", standing=standing, reasons=waiting, subjects=tuple(about))
+    waiting = (*reasons(snapshot, device), *jobs)
+    return Explanation(id=device.id, what="device", standing=status, reasons=waiting, subjects=tuple(about))
 
 
-def reasons(seen: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reason]:
+def reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reason]:
     """What it waits for."""
-    about, led = f"device {device.id}", seen.is_led(CONTROL_GROUP)
+    about, led = f"device {device.id}", snapshot.is_led(CONTROL_GROUP)
     retire = f"dwctl device retire {device.id} --force" if led else RECOVER
     match device.state:
         case "full":
             since = "" if device.full_seconds is None else f", full for {format_duration(device.full_seconds)}"
-            room_elsewhere = any(other.state == "active" for other in seen.devices)
+            room_elsewhere = any(other.state == "active" for other in snapshot.devices)
             drain = f"move data away: dwctl device drain {device.id}" if room_elsewhere else "add devices or nodes"
             ways = ["delete objects", "make room on its file system", *([drain] if led else [])]
             what = f"space on its disk{since}: {device.reason}"

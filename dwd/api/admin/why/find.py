@@ -37,13 +37,13 @@ Finder = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | 
 
 async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitable[ClusterSnapshot]]) -> Explanation:
     """`look` asks the nodes. Raises NotFound; InvalidArgument for a short id that several things have."""
-    seen = await look()
+    snapshot = await look()
     if wanted == "cluster":
         whole = await _with_shards_and_goals(
-            context, cluster.explain(seen), context.meta.shards(), context.meta.view.buckets()
+            context, cluster.explain(snapshot), context.meta.shards(), context.meta.view.buckets()
         )
         more = [one for reasons in await CLUSTER_REASONS.in_use(context) for one in reasons(context)]
-        return replace(whole, reasons=(*whole.reasons, *more), events=await _latest(context, seen, ()))
+        return replace(whole, reasons=(*whole.reasons, *more), events=await _latest(context, snapshot, ()))
     finders = dict(_FINDERS)
     for added in await EXPLAINERS.in_use(context):
         finders |= added
@@ -51,13 +51,13 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     named = name and kind in finders
     readings = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in finders]
     for kind, name in readings:
-        found = await finders[kind](context, seen, name)
+        found = await finders[kind](context, snapshot, name)
         if found is not None:
-            pages = await asyncio.gather(*(_latest(context, seen, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
+            pages = await asyncio.gather(*(_latest(context, snapshot, (one,)) for one in found.subjects[:SUBJECTS_MAX]))
             events = sorted({event for page in pages for event in page}, key=lambda event: event.event)
             return replace(found, events=tuple(events[-EVENTS_MAX:]))
     for kind, name in readings:
-        if kind in _REMEMBERED and (last := await _latest(context, seen, (f"{_REMEMBERED[kind]}/{name}",))):
+        if kind in _REMEMBERED and (last := await _latest(context, snapshot, (f"{_REMEMBERED[kind]}/{name}",))):
             return Explanation(id=name, what=kind, standing="it does not exist any more", events=last)
     raise NotFound(
         "why.not_found",
@@ -68,9 +68,9 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     )
 
 
-async def _latest(context: AdminContext, seen: ClusterSnapshot, about: tuple[str, ...]) -> tuple[EventRow, ...]:
+async def _latest(context: AdminContext, snapshot: ClusterSnapshot, about: tuple[str, ...]) -> tuple[EventRow, ...]:
     query = ListEvents(about=about, latest=True, limit=EVENTS_MAX)
-    page, _ = await read_history(context, query, led=seen.is_led(CONTROL_GROUP))
+    page, _ = await read_history(context, query, led=snapshot.is_led(CONTROL_GROUP))
     return page.events
 
 
@@ -83,60 +83,62 @@ async def _with_shards_and_goals(
     return replace(found, reasons=(*found.reasons, *of_shards, *of_goals))
 
 
-async def _job(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def _job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     try:
         row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
     except (InvalidArgument, NotFound):
         return None
-    return job.explain(context, seen, name, row)
+    return job.explain(context, snapshot, name, row)
 
 
-async def _node(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
-    found = next((one for one in seen.nodes if name in {one.name, one.id}), None)
-    return None if found is None else node.explain(seen, found, job.about(context, {found.name, found.id}))
+async def _node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    found = next((one for one in snapshot.nodes if name in {one.name, one.id}), None)
+    return None if found is None else node.explain(snapshot, found, job.about(context, {found.name, found.id}))
 
 
-async def _group(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def _group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     is_control = name == CONTROL and context.meta.view.bucket(name) is None
-    found = seen.group(CONTROL_GROUP) if is_control else seen.group(int(name)) if _NUMBER.fullmatch(name) else None
+    found = (
+        snapshot.group(CONTROL_GROUP) if is_control else snapshot.group(int(name)) if _NUMBER.fullmatch(name) else None
+    )
     if found is None:
         return None
     if group_kind(found.group) == "shard":
-        return await shard.explain(context, seen, found)
+        return await shard.explain(context, snapshot, found)
     names = {str(found.group), group_kind(found.group)}
-    return group.explain(seen, found, job.about(context, names, arguments={"group"}))
+    return group.explain(snapshot, found, job.about(context, names, arguments={"group"}))
 
 
-async def _device(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
-    found = [one for one in seen.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
+async def _device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    found = [one for one in snapshot.devices if one.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
     if len(found) > 1:
         listed = ", ".join(one.id for one in found)
         raise InvalidArgument("why.ambiguous", f"several devices begin with {name}: {listed}", hint="say more of it")
     if not found:
         return None
     beginnings = {found[0].id[:end] for end in range(SHORT_CHARS_MIN, len(found[0].id) + 1)}
-    return device.explain(seen, found[0], job.about(context, beginnings, arguments={"device"}))
+    return device.explain(snapshot, found[0], job.about(context, beginnings, arguments={"device"}))
 
 
-async def _bucket(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def _bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     row = context.meta.view.bucket(name)
     if row is None:
         return None
     deleting, shards = row.state is BucketState.DELETING, context.meta.holders(name)
-    found = bucket.explain(seen, name, shards, deleting=deleting, jobs=job.about(context, {name}))
+    found = bucket.explain(snapshot, name, shards, deleting=deleting, jobs=job.about(context, {name}))
     return await _with_shards_and_goals(context, found, shards, (row,))
 
 
-async def _block(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
-    return await lookup.explain_block(context, seen, name) if _BLOCK.fullmatch(name) else None
+async def _block(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+    return await lookup.explain_block(context, snapshot, name) if _BLOCK.fullmatch(name) else None
 
 
-async def _object(context: AdminContext, seen: ClusterSnapshot, name: str) -> Explanation | None:
+async def _object(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     holder, _, key = name.removeprefix("s3://").partition("/")
     if not key or context.meta.view.bucket(holder) is None:
         return None
     async with current.part(Effect.READ, holder, key):  # it tells that the object exists, and its size
-        return await lookup.explain_object(context, seen, holder, key)
+        return await lookup.explain_object(context, snapshot, holder, key)
 
 
 _FINDERS: Mapping[str, Finder] = {

@@ -14,16 +14,16 @@ NAMED_MAX = 8
 
 async def reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
     """Judges those of the buckets that have a goal. Goals that are not kept come before those at risk."""
-    verdicts = await context.survival.assessor.verdicts(buckets)
-    short = [(aim, verdict) for aim, verdict in verdicts if verdict.state is not GoalState.KEPT]
+    assessments = await context.survival.assessor.verdicts(buckets)
+    short = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
     short.sort(key=lambda one: one[1].state is GoalState.AT_RISK)
     found = [
         Reason(
             about=f"bucket {aim.bucket}",
-            waits_for=f"its survival goal {aim.policy.goal}, which is {verdict.state}: {verdict.reason}",
-            next=verdict.remedy,
+            waits_for=f"its survival goal {aim.policy.goal}, which is {assessment.state}: {assessment.reason}",
+            next=assessment.remedy,
         )
-        for aim, verdict in short[:NAMED_MAX]
+        for aim, assessment in short[:NAMED_MAX]
     ]
     if more := len(short) - len(found):
         found.append(Reason(about=f"each of {more} more buckets", waits_for="its goal", next="dwctl topology goals"))

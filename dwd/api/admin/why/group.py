@@ -13,34 +13,34 @@ FINE = frozenset({"leader", "replicate", "unknown"})
 BEHIND = frozenset({"probe", "snapshot"})
 
 
-def explain(seen: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
+def explain(snapshot: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
     led = f"led by {group.leader}" if group.leader else "without a leader"
     return Explanation(
         id=str(group.group),
         what="shard" if group_kind(group.group) == "shard" else "group",
         standing=led,
-        reasons=(*reasons(seen, group), *jobs),
+        reasons=(*reasons(snapshot, group), *jobs),
         subjects=(subjects.group(group.group),),
     )
 
 
-def reasons_of(seen: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
+def reasons_of(snapshot: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
     """Returns what a group waits for, also where no node that answered has a replica of it."""
-    return tuple(reasons(seen, seen.group(number) or GroupSnapshot(group=number, leader="")))
+    return tuple(reasons(snapshot, snapshot.group(number) or GroupSnapshot(group=number, leader="")))
 
 
-def reasons(seen: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
+def reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
     """What it waits for."""
-    silent = [name for name, _ in group.members if not seen.is_up(name)]
+    silent = [name for name, _ in group.members if not snapshot.is_up(name)]
     if not group.leader:
         who = f" while {', '.join(silent)} {'does' if len(silent) == 1 else 'do'} not answer" if silent else ""
         after = f"start the nodes that do not answer; {RECOVER}" if silent else "dwctl raft status"
         yield Reason(about=group.name, waits_for=f"a leader{who}", next=after)
-    elif not seen.is_up(group.leader):
+    elif not snapshot.is_up(group.leader):
         yield Reason(about=group.name, waits_for=f"its leader {group.leader}, which does not answer, or another one")
     for name, state in group.members:
         about = f"{group.name}, replica on {name},"
-        if not seen.is_up(name):
+        if not snapshot.is_up(name):
             if group.leader and name != group.leader:
                 what = "its node, which does not answer"
                 yield Reason(about=about, waits_for=what, next=f"dwctl why {name}")

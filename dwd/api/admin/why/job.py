@@ -11,12 +11,12 @@ from dwd.base.units import format_duration
 from dwd.meta.core.control.job_rows import JobRow, JobState
 
 
-def explain(context: AdminContext, seen: ClusterSnapshot, wanted: str, row: JobRow) -> Explanation:
+def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: JobRow) -> Explanation:
     return Explanation(
         id=wanted,
         what="job",
-        standing=_standing(context, row),
-        reasons=tuple(_reasons(context, seen, row)),
+        standing=_status(context, row),
+        reasons=tuple(_reasons(context, snapshot, row)),
         subjects=(subjects.job(row.job),),
     )
 
@@ -37,7 +37,7 @@ def reason_of(row: JobRow) -> Reason:
     return Reason(about=f"job {name} ({row.kind})", waits_for=what, next=f"dwctl why {name}")
 
 
-def _standing(context: AdminContext, row: JobRow) -> str:
+def _status(context: AdminContext, row: JobRow) -> str:
     text = f"{row.kind} is {row.state.name.lower()}"
     if row.over:
         return f"{text}: {row.error}" if row.error else text
@@ -50,11 +50,11 @@ def _standing(context: AdminContext, row: JobRow) -> str:
     return f"{text}; last report {format_duration(silent)} ago"
 
 
-def _reasons(context: AdminContext, seen: ClusterSnapshot, row: JobRow) -> list[Reason]:
+def _reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow) -> list[Reason]:
     id_ = job_name(row.job)
     if row.over:
         return []
-    if not seen.is_led(CONTROL_GROUP):
+    if not snapshot.is_led(CONTROL_GROUP):
         return [
             Reason(about=id_, waits_for="control to have a leader that answers: no job moves without", next=RECOVER)
         ]
@@ -63,7 +63,7 @@ def _reasons(context: AdminContext, seen: ClusterSnapshot, row: JobRow) -> list[
     if not row.runner:
         return [Reason(about=id_, waits_for="a node to take it, which takes a few seconds")]
     runner = _name(context, row.runner)
-    if row.lease_until < _now_ms(context) or not seen.is_up(runner):
+    if row.lease_until < _now_ms(context) or not snapshot.is_up(runner):
         went = f"{runner}, which runs it, went silent"
         return [Reason(about=went, waits_for="another node to take it, which takes a few seconds")]
     return [Reason(about=f"step {row.step_name}", waits_for=row.blocker)] if row.blocker else []

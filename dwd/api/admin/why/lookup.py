@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import Counter
 from dataclasses import replace
 
@@ -20,6 +19,7 @@ from dwd.blocks.reader import locations
 from dwd.meta.core.shard.queries import FindBlocks, GetObject
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.objects.context import require_object
+from dwd.runtime.concurrency import for_each_concurrent
 
 SHARD_SECONDS = 4.0
 ASKED_AT_ONCE = 16
@@ -28,29 +28,29 @@ BLOCKS_MAX = 256
 REASONS_MAX = 12
 
 
-async def explain_object(context: AdminContext, seen: ClusterSnapshot, bucket: str, key: str) -> Explanation:
+async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucket: str, key: str) -> Explanation:
     """Raises NotFound, and any error from a shard that has a leader."""
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
-    if not seen.is_led(shard):
-        standing = f"not served, because shard {shard} has no leader that answers"
-        waiting = group.reasons_of(seen, shard)
-        return Explanation(id=name, what="object", standing=standing, reasons=waiting, subjects=about)
+    if not snapshot.is_led(shard):
+        status = f"not served, because shard {shard} has no leader that answers"
+        waiting = group.reasons_of(snapshot, shard)
+        return Explanation(id=name, what="object", standing=status, reasons=waiting, subjects=about)
     query = GetObject(bucket=bucket, key=key, limit=BLOCKS_MAX)
     answer = await context.meta.read(query, deadline=context.deadline(SHARD_SECONDS))
     row = require_object(answer, bucket, key)
     owned = {placed.owned.stored.block: placed.owned for placed in answer.blocks}
-    blocks = [_judged(context, shard, one) for one in owned.values()]
-    states = Counter(block.status_of(seen, one) for one in blocks)
-    told = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
-    told = (told + ("; later blocks were not looked at" if answer.more else "")) or "its bytes lie in the shard itself"
-    found = Counter(reason for one in blocks for reason in block.reasons(seen, one))
+    blocks = [_assessed(context, shard, one) for one in owned.values()]
+    states = Counter(block.status_of(snapshot, one) for one in blocks)
+    text = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
+    text = (text + ("; later blocks were not looked at" if answer.more else "")) or "its bytes lie in the shard itself"
+    found = Counter(reason for one in blocks for reason in block.reasons(snapshot, one))
     return Explanation(
         id=name,
         what="object",
-        standing=f"{format_bytes(row.size)} in shard {shard}; {told}",
+        standing=f"{format_bytes(row.size)} in shard {shard}; {text}",
         reasons=tuple(_shared_by(reason, count) for reason, count in found.most_common(REASONS_MAX)),
-        subjects=tuple(dict.fromkeys((*about, *(node for one in blocks for node in block.away(seen, one))))),
+        subjects=tuple(dict.fromkeys((*about, *(node for one in blocks for node in block.away(snapshot, one))))),
     )
 
 
@@ -58,40 +58,38 @@ def _shared_by(reason: Reason, blocks: int) -> Reason:
     return replace(reason, about="one of its blocks" if blocks == 1 else f"each of {blocks} of its blocks")
 
 
-async def explain_block(context: AdminContext, seen: ClusterSnapshot, wanted: str) -> Explanation:
+async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted: str) -> Explanation:
     """Queries the shards, because a block id does not identify its shard. Raises NotFound."""
     query, deadline = FindBlocks(blocks=(BlockId(bytes.fromhex(wanted)),)), context.deadline(SHARD_SECONDS)
-    shards = iter(context.meta.shards())
     found: list[block.BlockSnapshot] = []
     silent: list[GroupId] = []
 
-    async def ask() -> None:
-        for shard in shards:
-            if found:
-                return
-            try:
-                answer = await context.meta.read_nearby(shard, query, deadline=deadline)
-                found.extend(_judged(context, shard, owned) for owned in answer.blocks)
-            except DwError:
-                silent.append(shard)
+    async def ask(shard: GroupId) -> None:
+        if found:
+            return
+        try:
+            answer = await context.meta.read_nearby(shard, query, deadline=deadline)
+            found.extend(_assessed(context, shard, owned) for owned in answer.blocks)
+        except DwError:
+            silent.append(shard)
 
-    await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
+    await for_each_concurrent(context.meta.shards(), ask, at_once=ASKED_AT_ONCE)
     if found:
-        return block.explain(seen, found[0])
+        return block.explain(snapshot, found[0])
     if not silent:
         raise NotFound("why.not_found", f"no shard has block {wanted}", hint="it was deleted, or never stored")
-    waiting = tuple(reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.reasons_of(seen, shard))
-    standing = f"not found, but {counted(len(silent), 'shard')} did not answer"
-    return Explanation(id=wanted, what="block", standing=standing, reasons=waiting)
+    waiting = tuple(reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.reasons_of(snapshot, shard))
+    status = f"not found, but {counted(len(silent), 'shard')} did not answer"
+    return Explanation(id=wanted, what="block", standing=status, reasons=waiting)
 
 
-def _judged(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> block.BlockSnapshot:
+def _assessed(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> block.BlockSnapshot:
     row = owned.stored
     found = block.BlockSnapshot(
         id=row.block.hex(), place=f"{owned.bucket}/{owned.key}", shard=shard, profile=row.profile
     )
-    verdict = None if lies_in_depot(row.profile) else context.healing.walker.verdict(row)
-    if verdict is None:
+    assessment = None if lies_in_depot(row.profile) else context.healing.walker.verdict(row)
+    if assessment is None:
         return found
     devices = tuple(map(hex_id, locations(context.topology, row).values()))
-    return replace(found, devices=devices, verdict=verdict, fragments_needed=parse_scheme(row.profile).data)
+    return replace(found, devices=devices, verdict=assessment, fragments_needed=parse_scheme(row.profile).data)

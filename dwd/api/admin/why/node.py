@@ -14,29 +14,36 @@ from dwd.base.units import format_duration, format_time
 GONE = frozenset({"retired", "lost"})
 
 
-def explain(seen: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
+def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, ...] = ()) -> Explanation:
     words = [node.state, *(["full"] if node.full else []), *([node.standing] if node.standing != "active" else [])]
     words += [*(["in maintenance"] if node.maintenance_until_unix_ms else []), *(["failed over"] * node.failed_over)]
-    reasons = [*_of_daemon(seen, node), *_of_disk_and_clock(node), *_of_groups(seen, node), *_of_devices(seen, node)]
+    reasons = [
+        *_of_daemon(snapshot, node),
+        *_of_disk_and_clock(node),
+        *_of_groups(snapshot, node),
+        *_of_devices(snapshot, node),
+    ]
     reasons += _of_operators(node)
     if node.standing == "drained":
         after = f"dwctl node undrain {node.name}, or to let it go: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=after))
-    standing = ", ".join(words)
+    status = ", ".join(words)
     about = (subjects.node(node.name),)
-    return Explanation(id=node.name, what="node", standing=standing, reasons=(*reasons, *jobs), subjects=about)
+    return Explanation(id=node.name, what="node", standing=status, reasons=(*reasons, *jobs), subjects=about)
 
 
-def _of_daemon(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _of_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     if node.state == "up":
         return
-    heard = "" if node.silent_seconds is None else f"; it was heard last {format_duration(node.silent_seconds)} ago"
+    last_contact = (
+        "" if node.silent_seconds is None else f"; it was heard last {format_duration(node.silent_seconds)} ago"
+    )
     look = f"see whether dwd runs there, and whether {node.address} reaches it"
-    gone = f"if it is gone for good: dwctl node remove {node.name}" if seen.is_led(CONTROL_GROUP) else RECOVER
+    gone = f"if it is gone for good: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
     is_expected = node.failed_over or node.maintenance_until_unix_ms
     yield Reason(
         about=f"node {node.name}",
-        waits_for=f"its daemon, which does not answer at {node.address}{heard}",
+        waits_for=f"its daemon, which does not answer at {node.address}{last_contact}",
         next=f"start it again once the work on it is done; {gone}" if is_expected else f"{look}; {gone}",
     )
     if node.autopilot:
@@ -77,8 +84,8 @@ def _of_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
         yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it gives away what it leads")
 
 
-def _of_groups(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
-    for group in seen.groups:
+def _of_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    for group in snapshot.groups:
         for member, state in group.members:
             if member == node.name and state == "quarantined":
                 yield Reason(
@@ -89,11 +96,11 @@ def _of_groups(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
                 yield Reason(about=f"its replica of {group.name}, {state},", waits_for="a new one, made by the leader")
 
 
-def _of_devices(seen: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
-    own = [found for found in seen.devices if found.node == node.id]
+def _of_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+    own = [found for found in snapshot.devices if found.node == node.id]
     if node.state == "up":
         for found in own:
-            yield from device.reasons(seen, found)
+            yield from device.reasons(snapshot, found)
     if all(found.state in GONE for found in own):
         why = f"its only ones are {', '.join(sorted({found.state for found in own}))}" if own else "it has none"
         yield Reason(

@@ -23,7 +23,7 @@ NAMED_MAX = 8
 """So many hot shards are named for a bucket or the cluster."""
 
 
-async def explain(context: AdminContext, seen: ClusterSnapshot, found: GroupSnapshot) -> Explanation:
+async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: GroupSnapshot) -> Explanation:
     """Explains a shard of the map. Raises NotFound where it has left the map meanwhile."""
     number, survey = GroupId(found.group), context.shards.survey
     shard, rules = await survey.shard(number), rules_of(context.meta.view.topology())
@@ -31,14 +31,14 @@ async def explain(context: AdminContext, seen: ClusterSnapshot, found: GroupSnap
     if not waiting and rules.pressure(shard).share >= 1:
         median = load_median(await survey.keys(shard), shard.start, shard.end, trickle=rules.trickle)
         last = None
-        if seen.is_led(CONTROL_GROUP):
+        if snapshot.is_led(CONTROL_GROUP):
             with suppress(DwError):  # the rest of the answer is still worth having
                 last = next(iter(await context.shards.store.decisions(number, 1)), None)
         waiting = (unsplit(shard, rules, median, last),)
-    told = group.explain(seen, found, waiting)
+    result = group.explain(snapshot, found, waiting)
     keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
     return replace(
-        told, standing="; ".join((told.standing, keys, *([str(rules.pressure(shard))] if shard.leader else [])))
+        result, standing="; ".join((result.standing, keys, *([str(rules.pressure(shard))] if shard.leader else [])))
     )
 
 

@@ -103,7 +103,7 @@ PAGES = (
         query=("prefix", "show", "after", "after_version"),
         load=_bucket,
         parts=(Part(name="keys", load=_keys, seconds=None, personal=True),),
-        doors=(
+        transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),
         ),
         files=("pages.css", "upload.js"),

@@ -40,11 +40,11 @@ async def _conflict(view: View) -> Values:
     return {"found": found, "hook": strategy.hook, "lines": compared(found.current, found.loser)}
 
 
-def compared(current: Any, loser: Any) -> list[tuple[str, str]]:
+def compared(current: Any, conflicting: Any) -> list[tuple[str, str]]:
     """Returns the first lines of both sides, each after "-" (current), "+" (loser) or " ". Binary sides have none."""
-    texts = [side.preview.decode(errors="replace") for side in (current, loser)]
+    texts = [side.preview.decode(errors="replace") for side in (current, conflicting)]
     # The last character of a preview may be cut in two.
-    if current.no_preview or loser.no_preview or any("\0" in one or "\ufffd" in one[:-1] for one in texts):
+    if current.no_preview or conflicting.no_preview or any("\0" in one or "\ufffd" in one[:-1] for one in texts):
         return []
     ours, theirs = (one.expandtabs(4).splitlines()[:LINES_MAX] for one in texts)
     lines: list[tuple[str, str]] = []
@@ -83,7 +83,7 @@ PAGES = (
         query=("key", "id"),
         load=_conflict,
         actions={"resolve": _resolve},
-        doors=(
+        transfers=(
             TransferRoute(method="GET", path="/ui/conflicts/{bucket}/side", query=("key", "id", "side"), handle=_side),
         ),
         files=("pages.css",),

@@ -10,7 +10,7 @@ from dwd.base.units import counted, natural
 REPAIRS = 20
 
 
-async def _standing(view: View) -> Values:
+async def _status(view: View) -> Values:
     return {"heal": await view.look("Healing/HealStatus")}
 
 
@@ -44,7 +44,7 @@ PAGES = (
         section=Section.CLUSTER,
         query=("span",),
         parts=(
-            Part(name="standing", load=_standing),
+            Part(name="standing", load=_status),
             trend("dwd.blocks.heal.todo", by="urgency", combine="sum", unit="B"),
             Part(name="work", load=_work),
             Part(name="repairs", load=_repairs, seconds=10),

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, SafetyRefused
 PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at")
 """The arguments of the jobs that other pages offer."""
 EVENTS = 10
-_TOLD = {"pause": "is paused", "resume": "goes on", "cancel": "is being cancelled"}
+_OUTCOMES = {"pause": "is paused", "resume": "goes on", "cancel": "is being cancelled"}
 
 
 async def _jobs(view: View) -> Values:
@@ -36,12 +36,12 @@ async def _history(view: View) -> Values:
 
 async def steer(view: View, form: Arguments) -> Done:
     """Pauses, resumes or cancels the job of the page, as the name of the action says."""
-    wish = form["action"]
-    job = await view.call("Jobs/SetJob", job=view.arguments["job"], action=f"JOB_ACTION_{wish.upper()}")
-    return Done(message=f"Job {job.job} {f'is {job.state}' if job.over else _TOLD[wish]}.")
+    action = form["action"]
+    job = await view.call("Jobs/SetJob", job=view.arguments["job"], action=f"JOB_ACTION_{action.upper()}")
+    return Done(message=f"Job {job.job} {f'is {job.state}' if job.over else _OUTCOMES[action]}.")
 
 
-STEERING = dict.fromkeys(_TOLD, steer)
+STEERING = dict.fromkeys(_OUTCOMES, steer)
 
 
 def _order(view: View) -> dict[str, object]:

@@ -19,7 +19,7 @@ class ListPage:
     """One page of a list. `earlier` and `later` are the URLs of the adjacent pages, and are empty at the ends."""
 
     rows: Sequence[Any]
-    told: str
+    caption: str
     earlier: str
     later: str
 
@@ -30,7 +30,7 @@ def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
     shown, query = rows[skip : skip + ROWS], {name: view.arguments[name] for name in kept}
     return ListPage(
         rows=shown,
-        told=f"{skip + 1:,} to {skip + len(shown):,} of {len(rows):,}",
+        caption=f"{skip + 1:,} to {skip + len(shown):,} of {len(rows):,}",
         earlier=with_query(view.path, **query, skip=max(0, skip - ROWS) or "") if skip else "",
         later=with_query(view.path, **query, skip=skip + ROWS) if skip + ROWS < len(rows) else "",
     )

@@ -55,8 +55,8 @@ async def _download(transfer: Transfer) -> Reply:
 async def _share(transfer: Transfer) -> Reply:
     """Answers the script of the page. A link is a secret, so it stands in no address and in no part."""
     view, given = transfer.view, transfer.view.arguments
-    wish = {"seconds": given.number("seconds"), "endpoint": given["endpoint"]}
-    link = await view.call("Browsing/ShareObject", **_place(view), **wish)
+    spec = {"seconds": given.number("seconds"), "endpoint": given["endpoint"]}
+    link = await view.call("Browsing/ShareObject", **_place(view), **spec)
     note = f"It lasts until {format_time(link.expires_unix_ms)}, or until the key {link.access_key} is disabled."
     note += f" `dwctl object unshare {link.link_id}` ends it sooner."
     return Reply(
@@ -76,7 +76,7 @@ PAGES = (
             Part(name="versions", load=_versions, seconds=None, personal=True),
         ),
         actions={"restore": _restore},
-        doors=(
+        transfers=(
             TransferRoute(
                 method="GET", path="/ui/buckets/{bucket}/download", query=("key", "version"), handle=_download
             ),

@@ -37,6 +37,7 @@ PAGES = (
         title="Settings",
         template="settings.html",
         section=Section.OPERATE,
+        rank=2,
         query=("find", "skip"),
         parts=(Part(name="values", load=_values, seconds=15), _HISTORY),
         files=("pages.css",),

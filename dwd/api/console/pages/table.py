@@ -1,4 +1,4 @@
-"""All pages of the console. The menu lists those of a section in this order."""
+"""All pages of the console. The menu lists those of one section and rank in this order."""
 
 from __future__ import annotations
 

@@ -26,15 +26,15 @@ class Loss:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Domain:
-    """A region, zone, rack, node or device. `told` is its FailureDomain."""
+    """A region, zone, rack, node or device. `report` is its FailureDomain."""
 
-    told: Any
+    report: Any
     loss: Loss
     inside: list[Domain] = field(default_factory=list)
 
 
 def loss_of(cost: Any) -> Loss:
-    """Puts a LossCost into words. Where data and votes are both safe, the smaller margin is told."""
+    """Puts a LossCost into words. Where data and votes are both safe, the smaller margin is shown."""
     harms = ["data unreadable"] if cost.unreadable else []
     if cost.groups_stopped:
         harms.append("cluster stops" if cost.control_stopped else f"{counted(cost.groups_stopped, 'shard')} down")
@@ -54,9 +54,9 @@ def nested(domains: Iterable[Any]) -> list[Domain]:
     """Returns all domains, each with those inside it. The first is the region."""
     every: list[Domain] = []
     path: list[Domain] = []
-    for told in domains:
-        every.append(Domain(told=told, loss=loss_of(told.if_lost)))
-        del path[told.depth :]
+    for domain in domains:
+        every.append(Domain(report=domain, loss=loss_of(domain.if_lost)))
+        del path[domain.depth :]
         if path:
             path[-1].inside.append(every[-1])
         path.append(every[-1])
@@ -69,11 +69,11 @@ async def _domains(view: View) -> Values:
     domains = nested(tree.domains)
     worst = {}
     for level in LEVELS:
-        if standing := [
-            one for one in domains if one.told.level == level and one.told.health not in {"down", "unreachable"}
+        if state := [
+            one for one in domains if one.report.level == level and one.report.health not in {"down", "unreachable"}
         ]:
-            rank = max(one.loss.rank for one in standing)
-            worst[level] = [one for one in standing if one.loss.rank == rank], len(standing)
+            rank = max(one.loss.rank for one in state)
+            worst[level] = [one for one in state if one.loss.rank == rank], len(state)
     return {
         "region": domains[0],
         "now": loss_of(tree.now),

@@ -1,32 +1,26 @@
-"""Calls this node's admin API for a viewer, by the name of the method. `dwd.api.plugins.access` decides, as it does for
-gRPC.
+"""Calls this node's admin API for a viewer, and shares the replies that show the cluster's state.
 
-Requests are given as fields, and answers are the protobuf messages themselves, which templates read directly.
+Requests are given as fields, and replies are the protobuf messages themselves, which templates read directly.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from copy import copy
-from functools import cache
+from functools import partial
 from typing import Any
 
 from google.protobuf import message_factory
 
-from dwd.api.admin.rpc.handlers import Servicers, implementation
+from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
 from dwd.api.admin.rpc.middleware import calls
-from dwd.api.admin.rpc.middleware.interceptor import identify
-from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS, method_descriptor, require_method
+from dwd.api.plugins.registry import method_descriptor
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
 from dwd.meta.core.control.rows import Role
-from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.peers import Peer
-from dwd.net.rpc.guard import calling
 
 SHARED_SECONDS = 1.0
 """An answer serves everybody of the same role who asks the same within this time."""
@@ -36,38 +30,27 @@ Fields = Mapping[str, object]
 
 
 class Api:
-    """The servicers of one node. `ensure_fresh` raises Unavailable while the copy of control is too old to go by."""
+    """The admin API as pages use it. Its methods raise InvalidArgument, and what `AdminInvoker` raises."""
 
-    def __init__(
-        self,
-        servicers: Servicers,
-        ensure_fresh: Callable[[], Awaitable[None]],
-        clock: Clock,
-        middleware: Middleware,
-    ) -> None:
-        self._middleware = middleware
-        self.visit = Request(door=Interface.CONSOLE)
-        self._servicers = servicers
-        self._ensure_fresh = ensure_fresh
+    def __init__(self, invoker: AdminInvoker, clock: Clock) -> None:
+        self.origin = Request(door=Interface.CONSOLE)
+        self._invoker = invoker
         self._clock = clock
         self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
 
-    def during(self, visit: Request) -> Api:
-        """Returns the same API, whose calls are told of as coming with that visit."""
+    def during(self, origin: Request) -> Api:
+        """Returns the same API, whose calls are recorded as parts of that HTTP request."""
         bound = copy(self)
-        bound.visit = visit
+        bound.origin = origin
         return bound
 
     async def call(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        """Calls a method such as "Jobs/SetJob". Raises PermissionDenied, InvalidArgument and what the method does."""
-        call, behaviour = await self._admitted(peer, role, method, fields)
-        with calling(peer):
-            return await calls.unary(self._middleware, call, _request(method, fields), behaviour)
+        return await self._invoker.unary(self._call(peer, role, method, fields))
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        """Calls a method that changes nothing. Raises as `call` does.
+        """Calls a method that changes nothing.
 
-        A look at the cluster's state passes no check of the seam, and all viewers of one role share its answer.
+        A look at the cluster's state passes no middleware, and all viewers of one role share its answer.
         """
         if calls.effect_of(method) is not Effect.LOOK:  # each look at objects is checked and recorded by itself
             return await self.call(peer, role, method, fields)
@@ -79,9 +62,7 @@ class Api:
         async with shared.asking:
             if self._clock.monotonic() >= shared.until:
                 try:
-                    call, behaviour = await self._admitted(peer, role, method, fields)
-                    with calling(peer), self._middleware.refusing(call):
-                        shared.answer = await behaviour(_request(method, fields))
+                    shared.answer = await self._invoker.poll(self._call(peer, role, method, fields))
                 except PermissionDenied:  # each viewer's refusal has a record of its own
                     raise
                 except DwError as error:  # it is shared too, or all who wait would fail one after the other
@@ -95,43 +76,22 @@ class Api:
         """Drops the shared answers, after a change that they may not show."""
         self._shared.clear()
 
-    async def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
-        """Yields the answers of a method that streams them."""
-        call, behaviour = await self._admitted(peer, role, method, fields)
-        async with aclosing(calls.streaming(self._middleware, call, _request(method, fields), behaviour)) as answers:
-            while True:
-                with calling(peer):
-                    answer = await anext(answers, None)
-                if answer is None:
-                    return
-                yield answer
+    def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
+        return self._invoker.stream(self._call(peer, role, method, fields))
 
     async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:
         """Calls a method that takes a stream of requests."""
         first = await anext(requests)
-        call, behaviour = await self._admitted(peer, role, method, first)
 
         async def messages() -> AsyncIterator[Any]:
             yield _request(method, first)
             async for fields in requests:
                 yield _request(method, fields)
 
-        with calling(peer):
-            return await calls.uploading(self._middleware, call, messages(), behaviour)
+        return await self._invoker.upload(self._call(peer, role, method, first), messages())
 
-    async def _admitted(
-        self, peer: Peer, role: Role, method: str, fields: Fields
-    ) -> tuple[Request, Callable[[Any], Any]]:
-        call = calls.call_of(self.visit, method)
-        identify(call, peer, role)
-        with suppress(DwError):  # a refusal comes before a complaint about the fields
-            calls.describe(call, _request(method, fields))
-        with self._middleware.refusing(call):
-            require_method(role, PREFIX + method)
-        if not METHODS[PREFIX + method].without_control:
-            await self._ensure_fresh()
-        behaviour = await implementation(self._servicers, method)
-        return call, lambda message: behaviour(message, None)
+    def _call(self, peer: Peer, role: Role, method: str, fields: Fields) -> AdminCall:
+        return AdminCall(self.origin, peer, role, method, partial(_request, method, fields))
 
 
 class _Shared:
@@ -145,11 +105,6 @@ class _Shared:
 
 def _request(method: str, fields: Fields) -> Any:
     try:
-        return _request_type(method)(**fields)
+        return message_factory.GetMessageClass(method_descriptor(method).input_type)(**fields)
     except ValueError:  # a number out of range, or text that is not UTF-8; the error would quote it
         raise InvalidArgument("console.value", f"{method} takes no such value", hint="check the address") from None
-
-
-@cache
-def _request_type(method: str) -> Any:
-    return message_factory.GetMessageClass(method_descriptor(method).input_type)

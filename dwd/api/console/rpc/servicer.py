@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
-
-import grpc
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context
 from dwd.api.console.options import SIGN_IN
 from dwd.api.console.sessions import LINK_SECONDS, Links
 from dwd.api.plugins.access import role_name
@@ -16,12 +14,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import console_pb2 as pb
 from dwd.pb.admin.v1 import console_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
-
 
 class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
-    """Each node has one."""
-
     def __init__(self, context: AdminContext, console: tuple[Links, Callable[[], str]] | None) -> None:
         """`console` holds the links, and returns an origin like "https://n1.example:7490". None: it is off."""
         self._context = context

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dwd.api.rest.blobs.batches import BODY_BYTES_MAX, Failure, Keys, failure, windows
-from dwd.api.rest.blobs.metadata import BUCKET, IDEMPOTENCY_KEY, LIST_PATH, TAG
+from dwd.api.rest.blobs.metadata import BUCKET, IDEMPOTENCY_KEY, LIST_PATH
 from dwd.api.rest.core.models import Document, json_content, schemas_of
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.exchange import Reply
@@ -29,7 +29,7 @@ OPERATION = Operation(
     name="delete_blobs",
     method="POST",
     path=Template(f"{LIST_PATH}:delete"),
-    tag=TAG,
+    tag=BLOBS,
     summary="Delete many blobs",
     parameters=(BUCKET, IDEMPOTENCY_KEY),
     body=json_content(Keys, {"keys": ["2026/cat.jpg", "2026/dog.jpg"]}),
@@ -63,8 +63,8 @@ async def handle(exchange: Exchange) -> Reply:
         return key
 
     found = [result async for window in windows(keys, AT_ONCE, delete) for result in window]
-    told = Deleted(
+    document = Deleted(
         deleted=[one for one in found if isinstance(one, str)],
         failed=[one for one in found if isinstance(one, Failure)],
     )
-    return json_reply(told.model_dump())
+    return json_reply(document.model_dump())

@@ -7,9 +7,9 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from dwd.api.rest.blobs.batches import BODY_BYTES_MAX, Failure, Keys, failure, windows
-from dwd.api.rest.blobs.metadata import BUCKET, LIST_PATH, TAG, Blob, blob_of
+from dwd.api.rest.blobs.metadata import BUCKET, LIST_PATH, Blob, blob_of
 from dwd.api.rest.core.models import Document, json_content, schemas_of
-from dwd.api.rest.core.operations import JSON_LINES, TEXT, Answer, Content, Operation
+from dwd.api.rest.core.operations import BLOBS, JSON_LINES, TEXT, Answer, Content, Operation
 from dwd.api.rest.core.problems import encode
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
@@ -44,7 +44,7 @@ OPERATION = Operation(
     name="get_blobs",
     method="POST",
     path=Template(f"{LIST_PATH}:get"),
-    tag=TAG,
+    tag=BLOBS,
     summary="Read many small blobs",
     description=f"Each has at most {BLOB_BYTES_MAX // KIB} KiB. The answer is a stream of JSON documents, one a line,"
     " in the order of the keys: a `WholeBlob`, or a `Failure` for what could not be read.",

@@ -8,8 +8,8 @@ from typing import Annotated, Any, TypeVar
 
 from pydantic import Field
 
-from dwd.api.rest.core.models import Document, RequestBody
-from dwd.api.rest.core.problems import Problem, problem_of
+from dwd.api.rest.core.models import Document, Problem, RequestBody
+from dwd.api.rest.core.problems import problem_of
 from dwd.api.rest.exchange import Exchange
 from dwd.base.errors import DwError
 from dwd.base.units import MIB
@@ -46,4 +46,4 @@ async def windows(
 
 def failure(exchange: Exchange, key: str, error: DwError) -> Failure:
     problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
-    return Failure(key=key, problem=problem)
+    return Failure(key=key, problem=Problem(**problem))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs.buckets import EXAMPLE, TAG, BlobBucket, bucket_of
+from dwd.api.rest.blobs.buckets import EXAMPLE, BlobBucket, bucket_of
 from dwd.api.rest.blobs.metadata import BUCKET, LIST_PATH
 from dwd.api.rest.core.models import json_content, schemas_of
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.exchange import Reply
@@ -16,7 +16,7 @@ OPERATION = Operation(
     name="create_blob_bucket",
     method="PUT",
     path=Template(LIST_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Make a bucket",
     description="It belongs to the user as whom the token acts, and stores as the cluster does by default. Operators,"
     " who act as no user, say more with `POST /api/v1/buckets`.",

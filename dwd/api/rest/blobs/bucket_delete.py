@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs.buckets import TAG
 from dwd.api.rest.blobs.metadata import BUCKET, LIST_PATH
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
 from dwd.api.s3.exchange import Reply
@@ -14,7 +13,7 @@ OPERATION = Operation(
     name="delete_blob_bucket",
     method="DELETE",
     path=Template(LIST_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Delete an empty bucket",
     parameters=(BUCKET,),
     answers={204: Answer("It is gone.")},

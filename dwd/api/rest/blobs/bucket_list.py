@@ -6,9 +6,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from dwd.api.rest.blobs.buckets import EXAMPLE, TAG, BlobBucket, bucket_of
+from dwd.api.rest.blobs.buckets import EXAMPLE, BlobBucket, bucket_of
 from dwd.api.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.exchange import Reply
@@ -33,7 +33,7 @@ OPERATION = Operation(
     name="list_blob_buckets",
     method="GET",
     path=Template("/api/v1/blobs"),
-    tag=TAG,
+    tag=BLOBS,
     summary="List the buckets that the caller may use",
     parameters=query_parameters(BucketQuery),
     answers={200: Answer("A page, by name.", json_content(BucketPage, {"buckets": [EXAMPLE], "next": None}))},
@@ -50,7 +50,7 @@ async def handle(exchange: Exchange) -> Reply:
         if info.name > query.after and reaches(exchange.bearer.scopes, info.name)
     ]
     page = found[: query.limit]
-    told = BucketPage(
+    document = BucketPage(
         buckets=[bucket_of(info) for info in page], next=page[-1].name if len(found) > len(page) else None
     )
-    return json_reply(told.model_dump())
+    return json_reply(document.model_dump())

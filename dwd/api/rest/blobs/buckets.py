@@ -8,7 +8,6 @@ from dwd.api.rest.core.models import Document
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.values import BucketInfo
 
-TAG = "blobs"
 EXAMPLE: Mapping[str, object] = {"name": "photos", "created": "2026-07-28T09:30:00.000Z"}
 
 

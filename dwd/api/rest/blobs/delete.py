@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_MATCH, KEY, TAG, VERSION, version_header
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IDEMPOTENCY_KEY, IF_MATCH, KEY, VERSION, version_header
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
 from dwd.api.s3.core.conditions import write_precondition
@@ -15,7 +15,7 @@ OPERATION = Operation(
     name="delete_blob",
     method="DELETE",
     path=Template(BLOB_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Delete a blob",
     description="Where the bucket keeps versions the blob is hidden by a delete marker, and its versions stay. With "
     "`version` that version goes for good; it takes neither If-Match nor Idempotency-Key.",

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, TAG, VERSION, blob_headers
-from dwd.api.rest.core.operations import BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
+from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, VERSION, blob_headers
+from dwd.api.rest.core.operations import BLOBS, BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
 from dwd.api.s3.core.conditions import read_conditions
@@ -25,7 +25,7 @@ OPERATION = Operation(
     name="get_blob",
     method="GET",
     path=Template(BLOB_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Read a blob",
     parameters=(
         BUCKET,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dwd.api.rest.blobs.get import HEADERS, UNLESS_MATCH
-from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, TAG, VERSION, blob_headers
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.blobs.metadata import BLOB_PATH, BUCKET, IF_MATCH, KEY, VERSION, blob_headers
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange
 from dwd.api.s3.core.conditions import ReadResult, read_conditions
@@ -16,7 +16,7 @@ OPERATION = Operation(
     name="head_blob",
     method="HEAD",
     path=Template(BLOB_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Look at a blob without its bytes",
     parameters=(BUCKET, KEY, VERSION, IF_MATCH, UNLESS_MATCH),
     answers={

@@ -14,7 +14,6 @@ from dwd.api.s3.core.object_headers import entity_headers, read_object_headers
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.values import ObjectHeaders, ObjectInfo
 
-TAG = "blobs"
 LIST_PATH = "/api/v1/blobs/{bucket}"
 BLOB_PATH = "/api/v1/blobs/{bucket}/{key=**}"
 META, _S3_META = "x-meta-", "x-amz-meta-"
@@ -106,6 +105,6 @@ def version_header(version: str) -> dict[str, str]:
 
 def stored_headers(headers: Mapping[str, str]) -> ObjectHeaders:
     """Returns the request headers to store with the blob. Raises InvalidArgument."""
-    told = {name: value for name, value in headers.items() if name in _KEPT}
-    told |= {_S3_META + name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
-    return read_object_headers(told)
+    kept = {name: value for name, value in headers.items() if name in _KEPT}
+    kept |= {_S3_META + name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
+    return read_object_headers(kept)

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from pydantic import Field
 
-from dwd.api.rest.blobs.metadata import BUCKET, EXAMPLE, LIST_PATH, TAG, Blob, blob_of
+from dwd.api.rest.blobs.metadata import BUCKET, EXAMPLE, LIST_PATH, Blob, blob_of
 from dwd.api.rest.core.models import DIGITS, Document, Query, json_content, query_parameters, schemas_of
-from dwd.api.rest.core.operations import Answer, Operation
+from dwd.api.rest.core.operations import BLOBS, Answer, Operation
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.core.documents import decode_token, encode_token
@@ -43,7 +43,7 @@ OPERATION = Operation(
     name="list_blobs",
     method="GET",
     path=Template(LIST_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="List the blobs of a bucket",
     parameters=(BUCKET, *query_parameters(ListQuery)),
     answers={

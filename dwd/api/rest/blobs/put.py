@@ -11,26 +11,25 @@ from dwd.api.rest.blobs.metadata import (
     IF_MATCH,
     IF_NONE_MATCH,
     KEY,
-    TAG,
     Blob,
     blob_of,
     stored_headers,
     version_header,
 )
 from dwd.api.rest.core.models import json_content, schemas_of
-from dwd.api.rest.core.operations import BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
+from dwd.api.rest.core.operations import BLOBS, BYTES, OCTETS, Answer, Content, Location, Operation, Parameter
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.core.conditions import write_precondition
 from dwd.api.s3.exchange import Reply
 from dwd.objects.access.token_scopes import Need, roles_for
 
-_TOLD = {"ETag": "Of what was stored.", "X-Version": "The new version's name, where the bucket keeps them."}
+_REPLY_HEADERS = {"ETag": "Of what was stored.", "X-Version": "The new version's name, where the bucket keeps them."}
 OPERATION = Operation(
     name="put_blob",
     method="PUT",
     path=Template(BLOB_PATH),
-    tag=TAG,
+    tag=BLOBS,
     summary="Store a blob",
     description="At most 5 GiB in one request. Content-Type, Cache-Control, Content-Disposition, Content-Encoding, "
     "Content-Language and Expires are kept, and every `X-Meta-NAME` header (2 KiB together); reading the blob gives "
@@ -48,8 +47,8 @@ OPERATION = Operation(
     ),
     body=Content(media_type=OCTETS, schema=BYTES),
     answers={
-        200: Answer("It replaced a blob.", json_content(Blob, EXAMPLE), _TOLD),
-        201: Answer("It is new.", json_content(Blob, EXAMPLE), _TOLD),
+        200: Answer("It replaced a blob.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
+        201: Answer("It is new.", json_content(Blob, EXAMPLE), _REPLY_HEADERS),
     },
     roles=roles_for(Need.WRITE),
     schemas=schemas_of(Blob),

@@ -7,7 +7,7 @@ import inspect
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import pairwise
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, GetJsonSchemaHandler, ValidationError
 from pydantic.json_schema import JsonSchemaValue
@@ -37,6 +37,28 @@ class Document(BaseModel):
             for name, text in _field_docstrings(base):
                 properties[cls.model_fields[name].alias or name].setdefault("description", text)
         return made
+
+
+class Problem(Document):
+    """Why a request failed (RFC 9457)."""
+
+    type: Literal["about:blank"] = "about:blank"
+    """`code` says more."""
+    title: str
+    """The status in words."""
+    status: int
+    detail: str
+    """What went wrong, for people."""
+    code: str
+    """What went wrong, for programs: it does not change."""
+    next: str
+    """What to do about it."""
+    retryable: bool
+    """The same request may succeed later, and does no harm then should this one take effect after all."""
+    request_id: str
+    """Finds the request in the node's log."""
+    fields: dict[str, str | int | float | bool]
+    """Facts that belong to the code."""
 
 
 def _field_docstrings(model: type) -> Iterator[tuple[str, str]]:
@@ -94,12 +116,12 @@ def query_parameters(model: type[Query]) -> tuple[Parameter, ...]:
         Parameter(
             name=name,
             place=Location.QUERY,
-            schema={key: value for key, value in told.items() if key not in {"description", "examples", "title"}},
-            description=told.get("description", ""),
+            schema={key: value for key, value in described.items() if key not in {"description", "examples", "title"}},
+            description=described.get("description", ""),
             required=name in required,
-            example=next(iter(told.get("examples", ())), None),
+            example=next(iter(described.get("examples", ())), None),
         )
-        for name, told in schema.get("properties", {}).items()
+        for name, described in schema.get("properties", {}).items()
     )
 
 
@@ -130,11 +152,11 @@ def _untitled(schema: Any) -> Any:
 def _refused(code: str, what: str, error: ValidationError) -> InvalidArgument:
     """The first fault is in the fields too, as `dwd.base.validation` names them."""
     faults = error.errors(include_url=False, include_input=False)[:FAULTS_MAX]
-    told = "; ".join(f"{_place(fault['loc'])}: {fault['msg']}" for fault in faults)
+    described = "; ".join(f"{_place(fault['loc'])}: {fault['msg']}" for fault in faults)
     first = faults[0]
     return InvalidArgument(
         code,
-        f"{what} is not as declared: {told}",
+        f"{what} is not as declared: {described}",
         field=_place(first["loc"]),
         rule=first["type"],
         allowed=first["msg"],

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from dwd.api.rest.core.models import schemas_of
+from dwd.api.rest.core.models import Problem, schemas_of
 from dwd.api.rest.core.operations import REFERENCE, TEXT, Answer, Content, Operation, Parameter, Schema
-from dwd.api.rest.core.problems import MEDIA_TYPE, Problem
+from dwd.api.rest.core.problems import MEDIA_TYPE
 
 PATH = "/api/v1/openapi.json"
 _ABOUT = """Objects for applications, and everything that `dwctl` does for operators.

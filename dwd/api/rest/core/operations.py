@@ -19,6 +19,8 @@ BYTES: Schema = {"type": "string", "format": "binary"}
 JSON = "application/json"
 JSON_LINES = "application/jsonl"
 OCTETS = "application/octet-stream"
+BLOBS = "blobs"
+"""The tag of the operations on blobs and their buckets."""
 REFERENCE = "#/components/schemas/"
 
 
@@ -84,16 +86,16 @@ class Operation:
     def check_query(self, pairs: Iterable[tuple[str, str]]) -> None:
         """Raises InvalidArgument rest.bad_query for a parameter that would be ignored, or is given twice."""
         known = {one.name: one.schema.get("type") == "array" for one in self.parameters if one.place is Location.QUERY}
-        seen = set[str]()
+        visited = set[str]()
         for name, _ in pairs:
             if name not in known:
                 offered = ", ".join(sorted(known)) or "none"
                 raise InvalidArgument(
                     "rest.bad_query", f"there is no parameter {name[:64]!r} here", hint=f"there are: {offered}"
                 )
-            if name in seen and not known[name]:
+            if name in visited and not known[name]:
                 raise InvalidArgument("rest.bad_query", f"the parameter {name} is given twice", hint="give it once")
-            seen.add(name)
+            visited.add(name)
 
 
 def path_parameter(name: str, description: str, example: str, **limits: object) -> Parameter:

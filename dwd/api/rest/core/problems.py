@@ -11,9 +11,8 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any
 
-from dwd.api.rest.core.models import Document
 from dwd.base import errors
 from dwd.base.errors import DwError
 
@@ -24,11 +23,11 @@ ASK = "tell the operators of this cluster the request id"
 
 @dataclass(frozen=True, slots=True)
 class _Kind:
-    """`told`: what an application is told instead of the error's own words."""
+    """`public`: what an application is told instead of the error's own words."""
 
     status: int
     next: str
-    told: str = ""
+    public: str = ""
 
 
 _AGAIN = "send the request again after the seconds in Retry-After"
@@ -59,7 +58,7 @@ _BY_KIND: tuple[tuple[type[DwError], _Kind], ...] = (
 )
 _FAILED = _Kind(500, ASK, "the node failed to answer")
 
-_TOLD_TO_ALL = frozenset(
+_PUBLIC_CODES = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
 )
 """Applications choose their consistency level, so they are told which regions answered."""
@@ -124,60 +123,40 @@ _SHARED = {
 """What the parts that both doors share say in words of theirs, in those of this one. Empty: their text will do."""
 
 
-class Problem(Document):
-    """Why a request failed (RFC 9457)."""
-
-    type: Literal["about:blank"] = "about:blank"
-    """`code` says more."""
-    title: str
-    """The status in words."""
-    status: int
-    detail: str
-    """What went wrong, for people."""
-    code: str
-    """What went wrong, for programs: it does not change."""
-    next: str
-    """What to do about it."""
-    retryable: bool
-    """The same request may succeed later, and does no harm then should this one take effect after all."""
-    request_id: str
-    """Finds the request in the node's log."""
-    fields: dict[str, str | int | float | bool]
-    """Facts that belong to the code."""
-
-    def headers(self) -> dict[str, str]:
-        """What the status wants besides the document."""
-        found = {"Content-Type": MEDIA_TYPE}
-        if self.status in {429, 503}:
-            found["Retry-After"] = str(self.fields.get("retry_after_seconds", RETRY_AFTER_SECONDS))
-        if self.status == 401:
-            found["WWW-Authenticate"] = 'Bearer realm="dwd"'
-        if self.status == 405:
-            found["Allow"] = str(self.fields.get("allow", ""))
-        if self.status == 416 and "size" in self.fields:
-            found["Content-Range"] = f"bytes */{self.fields['size']}"
-        return found
+def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
+    """Returns the headers that the problem's status requires."""
+    status, fields, headers = problem["status"], problem["fields"], {"Content-Type": MEDIA_TYPE}
+    if status in {429, 503}:
+        headers["Retry-After"] = str(fields.get("retry_after_seconds", RETRY_AFTER_SECONDS))
+    if status == 401:
+        headers["WWW-Authenticate"] = 'Bearer realm="dwd"'
+    if status == 405:
+        headers["Allow"] = str(fields.get("allow", ""))
+    if status == 416 and "size" in fields:
+        headers["Content-Range"] = f"bytes */{fields['size']}"
+    return headers
 
 
-def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> Problem:
-    """What the caller is told of `error`. `repeatable`: a request that takes effect twice does what it does once."""
+def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> dict[str, Any]:
+    """Returns the fields of a `models.Problem`. A `repeatable` request does no harm if it takes effect twice."""
     code, message = error.code, error.message
     if code in _SHARED:
         code, words = _SHARED[code]
         message = words or message
     kind = next((found for cause, found in _BY_KIND if isinstance(error, cause)), _FAILED)
-    hidden = bool(kind.told) and not for_operator and code not in _TOLD_TO_ALL and not code.startswith(_OF_SQL)
+    hidden = bool(kind.public) and not for_operator and code not in _PUBLIC_CODES and not code.startswith(_OF_SQL)
     status = _BY_CODE.get(code, kind.status)
-    return Problem(
-        title=_TITLES[status],
-        status=status,
-        code=code,
-        detail=kind.told if hidden else message,
-        next=kind.next if hidden else error.hint or kind.next,
-        retryable=error.retryable and (repeatable or not isinstance(error, errors.OutcomeUnknown)),
-        request_id=request_id,
-        fields={name: value for name, value in error.fields.items() if not hidden or name == "sqlstate"},
-    )
+    return {
+        "type": "about:blank",
+        "title": _TITLES[status],
+        "status": status,
+        "detail": kind.public if hidden else message,
+        "code": code,
+        "next": kind.next if hidden else error.hint or kind.next,
+        "retryable": error.retryable and (repeatable or not isinstance(error, errors.OutcomeUnknown)),
+        "request_id": request_id,
+        "fields": {name: value for name, value in error.fields.items() if not hidden or name == "sqlstate"},
+    }
 
 
 def encode(document: Mapping[str, object]) -> bytes:

@@ -43,8 +43,8 @@ def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
 def read_path(message: Message, variables: Mapping[str, str]) -> None:
     """Raises InvalidArgument rest.bad_path, also where the body names something else."""
     for name, text in variables.items():
-        said = getattr(message, name)
-        if said and str(said) != text:
+        given = getattr(message, name)
+        if given and str(given) != text:
             raise InvalidArgument(
                 "rest.bad_path", f"path and body differ in {name}", hint="leave out of the body what the path names"
             )

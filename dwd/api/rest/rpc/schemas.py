@@ -32,8 +32,8 @@ _SIMPLE: dict[int, Schema] = {
 def schemas(requests: Iterable[Descriptor], answers: Iterable[Descriptor]) -> dict[str, Schema]:
     """The messages and whatever they hold, by name. One that stands in both is described as in requests."""
     asked = {message.full_name: message for root in requests for message in _reachable(root)}
-    told = {message.full_name: message for root in answers for message in _reachable(root)}
-    return {message.name: _message(message, asked=name in asked) for name, message in (told | asked).items()}
+    described = {message.full_name: message for root in answers for message in _reachable(root)}
+    return {message.name: _message(message, asked=name in asked) for name, message in (described | asked).items()}
 
 
 def reference(message: Descriptor) -> Schema:
@@ -50,17 +50,17 @@ def field_schema(field: FieldDescriptor) -> Schema:
 
 def comment(name: str) -> str:
     """What the comment of a file, service, method, message or field says, as a sentence."""
-    said = COMMENTS.get(name, "")
-    return said[:1].upper() + said[1:] + ("" if not said or said.endswith((".", "!", "?")) else ".")
+    text = COMMENTS.get(name, "")
+    return text[:1].upper() + text[1:] + ("" if not text or text.endswith((".", "!", "?")) else ".")
 
 
 def _message(message: Descriptor, *, asked: bool) -> Schema:
     properties: dict[str, Schema] = {}
     for field in message.fields:
-        schema, said = field_schema(field), comment(field.full_name)
+        schema, text = field_schema(field), comment(field.full_name)
         if asked or (field.has_presence and not field.is_repeated):
             schema = {"anyOf": [schema, {"type": "null"}]}
-        properties[field.name] = {**schema, "description": said} if said else schema
+        properties[field.name] = {**schema, "description": text} if text else schema
     found: dict[str, object] = {"type": "object", "properties": properties}
     if comment(message.full_name):
         found["description"] = comment(message.full_name)
@@ -80,12 +80,12 @@ def _value(field: FieldDescriptor) -> Schema:
 
 def _reachable(root: Descriptor) -> Iterator[Descriptor]:
     """The message and all that it holds, but the entries of maps."""
-    seen, left = {root.full_name}, [root]
+    visited, left = {root.full_name}, [root]
     while left:
         message = left.pop()
         yield message
         for field in message.fields:
             inner = field.message_type
-            if inner is not None and not inner.GetOptions().map_entry and inner.full_name not in seen:
-                seen.add(inner.full_name)
+            if inner is not None and not inner.GetOptions().map_entry and inner.full_name not in visited:
+                visited.add(inner.full_name)
                 left.append(inner)

@@ -15,11 +15,12 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import MethodDescriptor
 from google.protobuf.message import Message
 
-from dwd.api.admin.rpc.handlers import Servicers, implementation
+from dwd.api.admin.rpc.handlers import implementation
+from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.calls import describe, effect_of
 from dwd.api.admin.tokens import operator_role
-from dwd.api.plugins.access import role_name
-from dwd.api.plugins.registry import METHODS, SERVICES, require_method, service_descriptor
+from dwd.api.plugins.access import PREFIX, role_name
+from dwd.api.plugins.registry import METHODS, SERVICES, service_descriptor
 from dwd.api.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content, Location, Operation, Parameter, Schema
 from dwd.api.rest.core.problems import encode, problem_of
 from dwd.api.rest.core.routing import Template
@@ -38,8 +39,8 @@ from dwd.runtime.turns import in_turns
 _WORDS = re.compile(r"[A-Z][a-z]*")
 
 
-def admin_endpoints(servicers: Servicers) -> tuple[Endpoint, ...]:
-    """Of all methods of the servicers that have a place in the REST API."""
+def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
+    """Returns an endpoint for each method that has a path. It imports the messages of all services."""
     offered = [
         method
         for service in sorted(SERVICES)
@@ -54,7 +55,7 @@ def admin_endpoints(servicers: Servicers) -> tuple[Endpoint, ...]:
     return tuple(
         Endpoint(
             operation=_operation(method, shared),
-            handle=_handler(method, servicers),
+            handle=_handler(method, invoker),
             effect=effect_of(_short(method)),
             method=_short(method),
         )
@@ -86,17 +87,17 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
     streamed = Content(media_type=JSON_LINES, schema=TEXT)
     body = Content(schema=reference(request), example=EXAMPLES.get(method.name), required=False)
     words = " ".join(_WORDS.findall(method.name)).lower()
-    said = comment(method.full_name)
+    text = comment(method.full_name)
     if method.server_streaming:
-        said += f' A line is `{{"result": {answer.name}}}`, or at last `{{"error": Problem}}` where it broke off.'
-    access = METHODS[_full(method)]
+        text += f' A line is `{{"result": {answer.name}}}`, or at last `{{"error": Problem}}` where it broke off.'
+    access = METHODS[PREFIX + _short(method)]
     return Operation(
         name=words.replace(" ", "_"),
         method=verb.upper(),
         path=template,
         tag=method.containing_service.name.lower(),
         summary=words.capitalize(),
-        description=said.strip(),
+        description=text.strip(),
         parameters=tuple(
             Parameter(
                 name=field.name,
@@ -120,28 +121,25 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
     )
 
 
-def _full(method: MethodDescriptor) -> str:
-    """As gRPC names it."""
-    return f"/{method.containing_service.full_name}/{method.name}"
-
-
 def _short(method: MethodDescriptor) -> str:
     return f"{method.containing_service.name}/{method.name}"
 
 
-def _handler(method: MethodDescriptor, servicers: Servicers) -> Handler:
-    make, name = message_factory.GetMessageClass(method.input_type), _full(method)
-    has_body = bool(_rule(method).body)
-
+def _handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
     async def handle(exchange: Exchange) -> Reply:
-        require_method(operator_role(exchange.bearer.role), name)
-        exchange.refuse_idempotency_key()
-        request, behaviour = make(), await implementation(servicers, _short(method))
-        if has_body:
-            read_body(request, await exchange.json_object(BODY_BYTES_MAX))
-        else:
-            read_query(request, exchange.head.pairs)
-        read_path(request, exchange.variables)
+        role, request = operator_role(exchange.bearer.role), message_factory.GetMessageClass(method.input_type)()
+        try:
+            exchange.refuse_idempotency_key()
+            if _rule(method).body:
+                read_body(request, await exchange.json_object(BODY_BYTES_MAX))
+            else:
+                read_query(request, exchange.head.pairs)
+            read_path(request, exchange.variables)
+        except DwError:
+            await invoker.authorize(exchange.request, role, lambda: request)  # a refusal comes first
+            raise
+        await invoker.authorize(exchange.request, role, lambda: request)
+        behaviour = await implementation(invoker.servicers, _short(method))
         describe(exchange.request, request)
         await exchange.context.middleware.admit(exchange.request)
         if method.server_streaming:
@@ -171,4 +169,4 @@ async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> 
                 if not begun:
                     raise
                 problem = problem_of(error, exchange.request_id, for_operator=True)
-                yield encode({"error": problem.model_dump()}) + b"\n"
+                yield encode({"error": problem}) + b"\n"

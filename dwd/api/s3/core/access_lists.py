@@ -92,14 +92,14 @@ def _read_grant(grant: Element, addressed: set[str]) -> Grant:
         permission = Permission((text_of(grant, "Permission") or "").strip())
     except ValueError:
         raise _malformed() from None
-    said = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
-    if said.get("ID"):
-        return Grant(said["ID"], permission)
-    if said.get("EmailAddress"):
-        addressed.add(said["EmailAddress"])
-        return Grant(said["EmailAddress"], permission)
-    if said.get("URI"):
-        return Grant(_group(said["URI"]), permission)
+    given = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
+    if given.get("ID"):
+        return Grant(given["ID"], permission)
+    if given.get("EmailAddress"):
+        addressed.add(given["EmailAddress"])
+        return Grant(given["EmailAddress"], permission)
+    if given.get("URI"):
+        return Grant(_group(given["URI"]), permission)
     raise _malformed()
 
 

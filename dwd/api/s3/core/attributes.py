@@ -61,8 +61,8 @@ def attributes_document(query: AttributesQuery, found: Attributes) -> Work[bytes
             "MaxParts": query.limit,
             "IsTruncated": last < info.part_count,
         }
-        told = "".join(element(name, value) for name, value in facts.items())
-        content.append(f"<ObjectParts>{told}{''.join(parts)}</ObjectParts>")
+        described = "".join(element(name, value) for name, value in facts.items())
+        content.append(f"<ObjectParts>{described}{''.join(parts)}</ObjectParts>")
     if "StorageClass" in query.wanted:
         content.append(class_element(info.headers.storage_class))
     if "ObjectSize" in query.wanted:

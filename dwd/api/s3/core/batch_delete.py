@@ -57,13 +57,13 @@ def read_batch(data: bytes) -> Work[Batch]:
         key = text_of(one, "Key")
         if not key:
             raise malformed("an Object without Key")
-        said = texts_of(one)
-        etag, version = said.get("ETag", "").strip().strip('"'), said.get("VersionId", "")
-        modified, size = said.get("LastModifiedTime"), said.get("Size")
-        seen = None
+        given = texts_of(one)
+        etag, version = given.get("ETag", "").strip().strip('"'), given.get("VersionId", "")
+        modified, size = given.get("LastModifiedTime"), given.get("Size")
+        condition = None
         if modified is not None or size is not None or (version and etag):
-            seen = parse_condition(etag or None, modified, size)
-        items.append(DeleteItem(key=key, etag=etag, version=version, seen=seen))
+            condition = parse_condition(etag or None, modified, size)
+        items.append(DeleteItem(key=key, etag=etag, version=version, seen=condition))
     return Batch(items=tuple(items), quiet=text_of(tree, "Quiet") == "true")
 
 

@@ -52,10 +52,10 @@ def ownership_document(ownership: Ownership) -> bytes:
 def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
     """What is not named is off. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
-    said = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
-    if not said.keys() <= BLOCK_NAMES.keys() or None in said.values():
+    given = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
+    if not given.keys() <= BLOCK_NAMES.keys() or None in given.values():
         raise malformed(f"only {', '.join(BLOCK_NAMES)}, each true or false")
-    return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in said.items()})
+    return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in given.items()})
 
 
 def public_access_block_document(block: PublicAccessBlock) -> bytes:

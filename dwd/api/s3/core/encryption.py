@@ -15,9 +15,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
-from dwd.objects.core.encryption_options import (
-    EncryptionOptions,
-)
+from dwd.objects.core.encryption_options import EncryptionOptions
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
 from dwd.objects.s3protocol.xml_write import document, element
@@ -102,8 +100,8 @@ def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = Fal
         raise _invalid(
             f"{side}-customer-key", "The secret key was invalid for the specified algorithm: it must have 256 bits."
         )
-    told = _decoded(digest or "")
-    if not hmac.compare_digest(told, hashlib.md5(plain, usedforsecurity=False).digest()):
+    result = _decoded(digest or "")
+    if not hmac.compare_digest(result, hashlib.md5(plain, usedforsecurity=False).digest()):
         raise _invalid(
             f"{side}-customer-key-MD5", "The calculated MD5 hash of the key did not match the hash that was provided."
         )
@@ -127,16 +125,16 @@ def encryption_headers(
         case EncryptionMode.CLUSTER:
             return {_SSE: "AES256"}
         case EncryptionMode.NAMED_KEY:
-            told = {_SSE: "aws:kms", _KMS_KEY: encryption.named_key}
+            result = {_SSE: "aws:kms", _KMS_KEY: encryption.named_key}
             if kms is not None and kms.context:
-                told[_CONTEXT] = kms.context
+                result[_CONTEXT] = kms.context
             if kms is not None and kms.bucket_key:
-                told[_BUCKET_KEY] = "true"
-            return told
+                result[_BUCKET_KEY] = "true"
+            return result
         case EncryptionMode.CUSTOMER_KEY:
             digest = headers.get(f"{_SSE}-customer-key-md5")
-            told = {f"{_SSE}-customer-algorithm": "AES256"}
-            return told if digest is None else {**told, f"{_SSE}-customer-key-MD5": digest}
+            result = {f"{_SSE}-customer-algorithm": "AES256"}
+            return result if digest is None else {**result, f"{_SSE}-customer-key-MD5": digest}
 
 
 def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, EncryptionOptions]]:

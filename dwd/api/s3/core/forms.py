@@ -68,7 +68,7 @@ class FormReader:
         self._head_end = -1
         """Where the head of the part at the buffer's start ends; -1 while it is not there."""
         self._searched = 0
-        self._seen = 0
+        self._bytes_read = 0
         self._in_preamble = True
         self.form: Form | None = None
         self.ended = False
@@ -79,17 +79,17 @@ class FormReader:
             return b""
         self._buffer += data
         if self.form is None:
-            self._seen += len(data)
+            self._bytes_read += len(data)
             self._read_fields()
             if self.form is None:
-                if self._seen > FIELDS_BYTES_MAX:
+                if self._bytes_read > FIELDS_BYTES_MAX:
                     raise _too_large()
                 return b""
         return self._take_file()
 
     def missing_file(self) -> InvalidArgument:
         """Returns the error for a body that has ended before its file began."""
-        if self._in_preamble and self._seen:
+        if self._in_preamble and self._bytes_read:
             return _malformed()
         return InvalidArgument("s3.invalid_argument", "POST requires exactly one file upload per request.")
 

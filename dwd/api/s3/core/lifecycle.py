@@ -232,13 +232,13 @@ def _written(rule: Rule) -> Iterator[str]:
         yield f"<AbortIncompleteMultipartUpload>{days}</AbortIncompleteMultipartUpload>"
 
 
-def _written_filter(said: Filter) -> str:
-    parts = [] if said.prefix is None else [element("Prefix", said.prefix)]
-    parts += [f"<Tag>{element('Key', tag.key)}{element('Value', tag.value)}</Tag>" for tag in said.tags]
-    if said.larger_than is not None:
-        parts.append(element("ObjectSizeGreaterThan", said.larger_than))
-    if said.smaller_than is not None:
-        parts.append(element("ObjectSizeLessThan", said.smaller_than))
+def _written_filter(given: Filter) -> str:
+    parts = [] if given.prefix is None else [element("Prefix", given.prefix)]
+    parts += [f"<Tag>{element('Key', tag.key)}{element('Value', tag.value)}</Tag>" for tag in given.tags]
+    if given.larger_than is not None:
+        parts.append(element("ObjectSizeGreaterThan", given.larger_than))
+    if given.smaller_than is not None:
+        parts.append(element("ObjectSizeLessThan", given.smaller_than))
     return f"<Filter><And>{''.join(parts)}</And></Filter>" if len(parts) > 1 else f"<Filter>{''.join(parts)}</Filter>"
 
 

@@ -104,20 +104,20 @@ def check_offered(headers: Mapping[str, str]) -> None:
 
 def entity_headers(info: ObjectInfo) -> dict[str, str]:
     """Of a GET or HEAD answer, without lengths and ranges."""
-    said = info.headers
+    stored = info.headers
     answer = {
         "Last-Modified": http_date(info.modified_unix_ms // 1_000),
         "ETag": f'"{info.etag}"',
         "Accept-Ranges": "bytes",
-        "Content-Type": said.content_type,
+        "Content-Type": stored.content_type,
     }
-    for name, value in said.system.items():
+    for name, value in stored.system.items():
         answer[_CANONICAL.get(name, name)] = value
-    for name, value in said.user.items():
+    for name, value in stored.user.items():
         answer[_USER_PREFIX + name] = value
-    if said.tags:
-        answer["x-amz-tagging-count"] = str(len(said.tags))
-    answer |= class_headers(said)
+    if stored.tags:
+        answer["x-amz-tagging-count"] = str(len(stored.tags))
+    answer |= class_headers(stored)
     answer |= lock_headers(info.lock)
     return answer
 

@@ -19,9 +19,9 @@ def _refusal(name: str, message: str) -> Refusal:
 
 
 def _number(name: str, about: str, at_least: int, at_most: int, message: str = "") -> NumberField:
-    said = message or f"Argument {name} must be an integer between {at_least} and {at_most}"
+    text = message or f"Argument {name} must be an integer between {at_least} and {at_most}"
     return declare(
-        NumberField(name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_refusal(name, said))
+        NumberField(name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_refusal(name, text))
     )
 
 

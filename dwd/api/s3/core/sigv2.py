@@ -84,8 +84,8 @@ def query_string_to_sign(head: RequestHead, expires: str, *, path: str, host_buc
     parameters = sorted((name, value) for name, value in head.pairs if name in _SIGNED_PARAMETERS)
     query = "&".join(f"{name}={value}" if value else name for name, value in parameters)
     resource = (f"/{host_bucket}" if host_bucket else "") + path + (f"?{query}" if query else "")
-    said = f"{headers.get('content-md5', '')}\n{headers.get('content-type', '')}\n{expires}"
-    return f"{head.method}\n{said}\n{amz}{resource}"
+    text = f"{headers.get('content-md5', '')}\n{headers.get('content-type', '')}\n{expires}"
+    return f"{head.method}\n{text}\n{amz}{resource}"
 
 
 def _paths(head: RequestHead) -> tuple[str, ...]:

@@ -31,14 +31,14 @@ def wanted_class(headers: Mapping[str, str]) -> str:
     return "" if check_class(name) == STANDARD else name
 
 
-def class_headers(said: ObjectHeaders) -> dict[str, str]:
+def class_headers(given: ObjectHeaders) -> dict[str, str]:
     """Of an object; nothing of the standard class, as AWS has it."""
-    if not said.storage_class:
+    if not given.storage_class:
         return {}
-    if said.storage_class not in ARCHIVES:
-        return {HEADER: said.storage_class}
-    ends = http_date((said.restored_until_ms or LATEST_MS) // 1_000)
-    return {HEADER: said.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{ends}"'}
+    if given.storage_class not in ARCHIVES:
+        return {HEADER: given.storage_class}
+    ends = http_date((given.restored_until_ms or LATEST_MS) // 1_000)
+    return {HEADER: given.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{ends}"'}
 
 
 def class_element(storage_class: str) -> str:
@@ -55,11 +55,11 @@ def wants_restore_status(headers: Mapping[str, str]) -> bool:
     return bool(wanted)
 
 
-def restore_element(said: ObjectHeaders) -> str:
+def restore_element(given: ObjectHeaders) -> str:
     """Returns for a listing what x-amz-restore says of the object."""
-    if said.storage_class not in ARCHIVES:
+    if given.storage_class not in ARCHIVES:
         return ""
-    ends = element("RestoreExpiryDate", iso_date(said.restored_until_ms or LATEST_MS))
+    ends = element("RestoreExpiryDate", iso_date(given.restored_until_ms or LATEST_MS))
     return f"<RestoreStatus>{element('IsRestoreInProgress', value=False)}{ends}</RestoreStatus>"
 
 

@@ -45,12 +45,12 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
 
 
 def _completed_part(part: Element) -> CompletedPart:
-    said = texts_of(part)
-    number, etag = said.get("PartNumber"), said.get("ETag")
+    given = texts_of(part)
+    number, etag = given.get("PartNumber"), given.get("ETag")
     if number is None or etag is None:
         raise malformed("a Part without PartNumber or ETag")
     checksum = None
-    for tag, text in said.items():
+    for tag, text in given.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
             if checksum is not None:
                 raise InvalidArgument("s3.invalid_request", "Give each Part one checksum, of the upload's algorithm.")

@@ -1,1 +1,1 @@
-"""The S3 operations, one module per resource and HTTP method. `table` maps each operation to its handler."""
+"""The S3 operations, grouped by resource. `table` maps each operation to its handler."""

@@ -11,10 +11,7 @@ from dwd.api.s3.core.versions import versioning_document
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import InvariantViolation, NotFound
 from dwd.objects.access.actions import Action
-from dwd.objects.core.encryption_options import (
-    ENCRYPTION_OPTIONS,
-    decode_options,
-)
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, decode_options
 from dwd.objects.encryption import EncryptionMode
 from dwd.objects.s3protocol.xml_write import NAMESPACE, document, escape
 

@@ -64,7 +64,7 @@ async def handle(exchange: Exchange) -> Reply:
     await exchange.middleware.admit(request)
     headers = await _headers(form)
     check_offered(headers)
-    said = replace(exchange, head=replace(head, key=form.key, headers=headers))
+    upload = replace(exchange, head=replace(head, key=form.key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
     body = exchange.body_from(file, plan)
     info = await exchange.objects.put(
@@ -72,7 +72,7 @@ async def handle(exchange: Exchange) -> Reply:
         head.bucket,
         form.key,
         body,
-        headers=upload_headers(said),
+        headers=upload_headers(upload),
         acl=read_acl_headers(headers),
         encryption=wanted_encryption(headers, secure=exchange.secure),
         deadline=exchange.deadline(size),
@@ -116,7 +116,7 @@ def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
     status = _STATUSES.get(form.fields.get("success_action_status", ""), 204)
     if status != 201:
         return Reply(status=status, headers=headers)
-    told_document = document(
+    result = document(
         "PostResponse",
         element("Location", headers["Location"]),
         element("Bucket", info.bucket),
@@ -124,4 +124,4 @@ def _answer(exchange: Exchange, form: Form, info: ObjectInfo) -> Reply:
         etag_element(info.etag),
         namespace=False,
     )
-    return xml_reply(told_document, headers, status=201)
+    return xml_reply(result, headers, status=201)

@@ -10,13 +10,13 @@ from dwd.api.s3.exchange import Exchange, Reply
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
     version = head.query.get("versionId", "")
-    seen = delete_condition(head.headers, version=version)
-    if seen is not None:
+    condition = delete_condition(head.headers, version=version)
+    if condition is not None:
         deletion = await exchange.objects.delete_seen(
             exchange.caller,
             head.bucket,
             head.key,
-            seen,
+            condition,
             version=version,
             bypass=bypasses_governance(head.headers),
             deadline=exchange.deadline(),

@@ -21,23 +21,23 @@ from dwd.objects.values import ObjectHeaders, as_copied
 def upload_headers(exchange: Exchange) -> ObjectHeaders:
     """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
     headers = exchange.head.headers
-    said, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
+    given, tags, storage_class = read_object_headers(headers), header_tags(headers), wanted_class(headers)
     lock, kms = header_lock(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
     if tags or storage_class or lock or kms:
-        return replace(said, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
-    return said
+        return replace(given, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
+    return given
 
 
 def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
     """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
-    said = upload_headers(exchange)
+    given = upload_headers(exchange)
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 
     def describe(source: ObjectHeaders) -> ObjectHeaders:
         kept = as_copied(source)
-        base = said if new_metadata else kept
-        tags = said.tags if new_tags else kept.tags
-        return replace(base, tags=tags, lock=said.lock, storage_class=said.storage_class, kms=said.kms)
+        base = given if new_metadata else kept
+        tags = given.tags if new_tags else kept.tags
+        return replace(base, tags=tags, lock=given.lock, storage_class=given.storage_class, kms=given.kms)
 
     return describe
 

@@ -78,7 +78,7 @@ class Forwarding:
         if reply.stream is not None:
             await reply.stream.aclose()
             raise InvalidArgument("geo.malformed", "objects are not read this way")
-        told = pb.ForwardedReply(
+        result = pb.ForwardedReply(
             status=reply.status,
             headers=_packed(reply.headers),
             body=bytes(reply.body),
@@ -86,7 +86,7 @@ class Forwarding:
             s3_error=record.s3_error,
         )
         async with asyncio.timeout(STALL_SECONDS):
-            await stream.write(told.SerializeToString())
+            await stream.write(result.SerializeToString())
 
 
 class _ForwardedBody:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping
 
-from dwd.base.errors import DwError
 from dwd.base.ids import DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.meta.core.control.rows import Liveness
@@ -14,6 +12,7 @@ from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc, consensus_pb2, consensus_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
+from dwd.runtime.concurrency import fan_out
 
 GROUPS_SECONDS = 10.0
 NODE_SECONDS = 3.0
@@ -42,24 +41,17 @@ class GrpcFleet:
         return () if reply.health == "healthy" else tuple(reply.reasons)
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
-        nodes = iter([row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP])
-        found: dict[DeviceId, Space] = {}
+        async def ask(node: NodeId) -> admin_pb2.NodeStatusReply:
+            stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
+            return await call(stub.NodeStatus, admin_pb2.NodeStatusRequest(), seconds=NODE_SECONDS, mutation=False)
 
-        async def ask() -> None:
-            for node in nodes:
-                try:
-                    stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
-                    request = admin_pb2.NodeStatusRequest()
-                    reply = await call(stub.NodeStatus, request, seconds=NODE_SECONDS, mutation=False)
-                except DwError:
-                    continue
-                for device in reply.devices:
-                    if device.total_bytes:
-                        space = Space(free=device.free_bytes, total=device.total_bytes)
-                        found[DeviceId(parse_hex_id(device.id))] = space
-
-        await asyncio.gather(*(ask() for _ in range(ASKED_AT_ONCE)))
-        return found
+        nodes = (row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP)
+        return {
+            DeviceId(parse_hex_id(device.id)): Space(free=device.free_bytes, total=device.total_bytes)
+            for reply in (await fan_out(nodes, ask, at_once=ASKED_AT_ONCE)).values()
+            for device in reply.devices
+            if device.total_bytes
+        }
 
 
 def _group(told: consensus_pb2.RaftGroup) -> GroupFacts:

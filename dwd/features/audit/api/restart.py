@@ -17,6 +17,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.quorum_loss.plan import decode_report
+from dwd.runtime.concurrency import map_concurrent
 
 ACTION = "audit:TrailRestarted"
 FOUNDING_SECONDS = 20.0
@@ -51,7 +52,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
 
 async def _require_lost(context: FeatureContext) -> None:
     rows = (await context.meta.read(GetTopology(), deadline=context.deadline(PEER_SECONDS))).nodes
-    answers = await asyncio.gather(*(_has_replica(context, row.node) for row in rows))
+    answers = await map_concurrent(rows, lambda row: _has_replica(context, row.node))
     names = [(row.name or hex_id(row.node), answer) for row, answer in zip(rows, answers, strict=True)]
     if holders := [name for name, answer in names if answer]:
         raise SafetyRefused(

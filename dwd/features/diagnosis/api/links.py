@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError
 from dwd.base.ids import NodeId, hex_id
@@ -14,7 +12,7 @@ from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.routes.table import TEST_SECONDS
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
 """A node tests so many others, and also tells of each detour that it uses. Every pair would be too many."""
@@ -54,7 +52,7 @@ async def links_here(context: FeatureContext) -> pb.NodeLinks:
         return pb.NodeLink(to=name_of(context, peer), state=route.kind, via=via)
 
     detours = context.routes.detours()
-    links = await asyncio.gather(*map(link, peers | detours.keys()))
+    links = await map_concurrent(peers | detours.keys(), link)
     return pb.NodeLinks(links=sorted(links, key=lambda one: natural(one.to)))
 
 

@@ -21,6 +21,7 @@ from dwd.features.diagnosis.api.peers import stub_of
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.observability import increments, metrics
 
 JOBS_MAX = 100
@@ -34,7 +35,7 @@ async def overview(context: FeatureContext) -> pb.Overview:
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
         cluster_status(context),
         cluster_healing(context),
-        asyncio.gather(*(_traffic(context, row.node) for row in nodes)),
+        map_concurrent(nodes, lambda row: _traffic(context, row.node)),
         ShardsServicer(context).listing(),
         read_history(context, ListEvents(latest=True, limit=EVENTS_MAX), led=False),
     )

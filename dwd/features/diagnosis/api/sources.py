@@ -13,7 +13,6 @@ from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc import devices as device_calls
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.api.admin.rpc.workers import list_workers
-from dwd.base.errors import DwError
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import DAY_MS, first_few, natural
@@ -49,7 +48,7 @@ from dwd.features.upgrade.progress import upgrade_progress
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import NodeRow, Standing
 from dwd.pb.admin.v1 import admin_pb2
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import fan_out, for_each_concurrent
 from dwd.runtime.workers import WorkerState
 
 Addition = Callable[[Facts], Facts]
@@ -103,14 +102,11 @@ def _certificates(context: FeatureContext, found: admin_pb2.ClusterStatusReply) 
 
 
 async def machines(context: FeatureContext) -> Addition:
-    async def ask(row: NodeRow) -> Machine | None:
-        try:
-            return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
-        except DwError:
-            return None
+    async def ask(row: NodeRow) -> Machine:
+        return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
 
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural(row.name))
-    told = tuple(one for one in await asyncio.gather(*map(ask, rows)) if one is not None)
+    told = tuple((await fan_out(rows, ask)).values())
     heard = {one.node for one in told}
     return lambda facts: replace(facts, machines=told, missing=_with_silent(context, facts, Source.MACHINES, heard))
 

@@ -24,6 +24,7 @@ from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from dwd.pb.admin.v1 import metrics_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.observability.query import Answer, Query, Series, Span
 from dwd.runtime.turns import in_turns
 
@@ -64,18 +65,18 @@ class ClusterHistory:
     async def _ask_all(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         names, now_ms = self._names(), self._clock.unix_ms()
         request = pb.TellMetricsRequest(asked=request_message(queries, span), now_unix_ms=now_ms)
-        told = await asyncio.gather(
-            *(self._partials(node, request, queries, span, deadline - MERGE_SECONDS) for node in names),
-            return_exceptions=True,
-        )
-        answers, silent = [], []
-        for node, one in zip(names, told, strict=True):
-            if isinstance(one, list):
-                answers.append(one)
-            elif isinstance(one, DwError | TimeoutError) and not isinstance(one, InvalidArgument):
-                silent.append(node)
-            else:
-                raise one
+
+        async def ask(node: NodeId) -> list[Partial] | None:
+            try:
+                return await self._partials(node, request, queries, span, deadline - MERGE_SECONDS)
+            except InvalidArgument:
+                raise
+            except (DwError, TimeoutError):
+                return None
+
+        replies = await map_concurrent(names, ask)
+        answers = [one for one in replies if one is not None]
+        silent = [node for node, one in zip(names, replies, strict=True) if one is None]
         self._silent = set(silent)
         return Answer(
             times_ms=span.times_ms(now_ms),

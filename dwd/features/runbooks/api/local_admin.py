@@ -1,23 +1,22 @@
-"""Calls this node's servicers by name for an operator who is not on the line, under the rules of
-`dwd.api.plugins.access`.
-"""
+"""Calls this node's admin API on behalf of the operator who started a runbook."""
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 from dwd.api.admin import operators, tokens
 from dwd.api.admin.job_access import require_job, require_start
-from dwd.api.admin.rpc.handlers import Servicers, implementation
+from dwd.api.admin.rpc.handlers import Servicers
+from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
 from dwd.api.admin.rpc.middleware import calls
-from dwd.api.admin.rpc.middleware.interceptor import identify
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS, require_method
+from dwd.api.plugins.registry import require_method
 from dwd.base.documents import as_document
-from dwd.base.errors import DwError, NotFound, PermissionDenied
+from dwd.base.errors import NotFound, PermissionDenied
 from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import known_verbs, request_of
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
@@ -25,7 +24,6 @@ from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.net.rpc.guard import calling
 
 MAKERS_MAX = 16
 
@@ -46,9 +44,8 @@ class LocalAdmin:
     """Implements `dwd.features.runbooks.core.admin_port.AdminPort`."""
 
     def __init__(self, context: FeatureContext, servicers: Servicers, middleware: Middleware | None = None) -> None:
-        self._middleware = middleware or Middleware()
         self._context = context
-        self._servicers = servicers
+        self._invoker = AdminInvoker(servicers, middleware or Middleware(), self._ensure_fresh)
 
     @property
     def verbs(self) -> Verbs:
@@ -80,36 +77,27 @@ class LocalAdmin:
 
     @asynccontextmanager
     async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
-        call = self._call_of(actor, "Jobs/StartJob")
-        calls.describe(call, request_of(call.action, {"kind": kind, "arguments": arguments}))
-        with self._middleware.refusing(call):
+        call = self._call_of(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
+        calls.describe(call.request, call.message())
+        with self._invoker.middleware.refusing(call.request):
             await require_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
-        async with self._middleware.passing(call):
+        async with self._invoker.middleware.passing(call.request):
             yield
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        call = self._call_of(actor, method)
-        with suppress(DwError):  # a refusal comes before a complaint about the fields
-            calls.describe(call, request_of(method, request))
-        with self._middleware.refusing(call):
-            require_method(actor.role, PREFIX + method)
-        freshness = self._context.meta.freshness
-        if not METHODS[PREFIX + method].without_control and not freshness.is_fresh():
-            await freshness.ensure()
-        behaviour = await implementation(self._servicers, method)
-        message = request_of(method, request)
-        with calling(self._peer(actor)):
-            answer = as_document(
-                await calls.unary(self._middleware, call, message, lambda given: behaviour(given, None))
-            )
-        if call.audit is Audit.STRICT and call.effect is Effect.READ and "metadata" in answer:
+        call = self._call_of(actor, method, request)
+        answer = as_document(await self._invoker.unary(call))
+        if call.request.audit is Audit.STRICT and call.request.effect is Effect.READ and "metadata" in answer:
             answer["metadata"] = {}  # every operator sees the record of a run, and no such look is audited
         return answer
 
-    def _call_of(self, actor: Actor, method: str) -> Request:
-        caller = Request(door=Interface.RUNBOOK, id=secrets.token_hex(8))
-        identify(caller, self._peer(actor), actor.role)
-        return calls.call_of(caller, method)
+    async def _ensure_fresh(self) -> None:
+        if not self._context.meta.freshness.is_fresh():
+            await self._context.meta.freshness.ensure()
+
+    def _call_of(self, actor: Actor, method: str, fields: Mapping[str, Any]) -> AdminCall:
+        origin = Request(door=Interface.RUNBOOK, id=secrets.token_hex(8))
+        return AdminCall(origin, self._peer(actor), actor.role, method, partial(request_of, method, fields))
 
     def _peer(self, actor: Actor) -> Peer:
         kind, _, name = actor.name.partition("/")

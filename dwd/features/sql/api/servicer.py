@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import aclosing
 from dataclasses import asdict
@@ -30,6 +29,7 @@ from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import sql_pb2 as pb
 from dwd.pb.admin.v1 import sql_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 
 Context = grpc.aio.ServicerContext[Any, Any]
 LISTED_DEFAULT = 50
@@ -116,7 +116,9 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
         if peer.kind is not PeerKind.NODE:
             nodes = context.meta.view.topology().nodes
-            await asyncio.gather(*(ask(row.node, row.name) for row in nodes if row.node != context.node))
+            await map_concurrent(
+                (row for row in nodes if row.node != context.node), lambda row: ask(row.node, row.name)
+            )
         return answers, sorted(silent)
 
     def _info(self, entry: Entry) -> pb.QueryInfo:

@@ -49,7 +49,7 @@ async def streamed(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncG
             yield BROKEN_END
             raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
         problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
-        yield _line("error", problem.model_dump())
+        yield _line("error", problem)
 
 
 def _opening(part: Head | Progress) -> bytes:

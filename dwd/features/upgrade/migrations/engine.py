@@ -27,8 +27,8 @@ from dwd.meta.core.migrations.commands import CountRows, GetLedger, Ledger
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.versions import KNOWN, Versions
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.settings import VERSION_MAX
 from dwd.meta.store.dry_run import DryRunResult
-from dwd.meta.workers.version import VERSION_MAX
 from dwd.runtime.concurrency import for_each_concurrent
 
 LOOK_SECONDS = 0.5

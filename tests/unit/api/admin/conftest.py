@@ -11,6 +11,7 @@ import pytest
 
 from dwd.api.admin.context import OPERATION_SECONDS
 from dwd.api.admin.rpc.consensus import ConsensusServicer
+from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, NodeId
@@ -23,6 +24,7 @@ from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
+from tests.fakes.features import servicers_of
 from tests.fakes.meta_group import CLUSTER, ONE_SHARD
 from tests.unit.node.rows import node_row
 
@@ -105,8 +107,7 @@ class AdminCluster:
     async def serve(self, credential: Credential, context: Any) -> str:
         """The address at which `context` is served."""
         server = RpcServer("127.0.0.1:0", credential, self.directory, clock=CLOCK)
-        server.add(AdminServicer(context).register)
-        server.add(ConsensusServicer(context).register)
+        server.add(AdminHandlers(servicers_of(AdminServicer(context), ConsensusServicer(context))).register)
         self.servers.append(server)
         return f"127.0.0.1:{await server.start()}"
 

@@ -12,6 +12,7 @@ import pytest
 
 from dwd.api.admin import remotes, storage_classes
 from dwd.base.errors import Busy, Conflict, InvalidArgument, Unavailable
+from dwd.features.backup.wiring import dr_context
 from dwd.meta.core.control.rows import KeySource
 from dwd.meta.records import Records
 from dwd.objects.values import ObjectHeaders
@@ -34,7 +35,7 @@ async def tiered(tmp_path: Path) -> AsyncIterator[TierNode]:
 
 def context(at: TierNode, clock: SystemClock) -> Any:
     dr = SimpleNamespace(meta=at.node.meta, records=partial(Records, meta=at.node.meta, ring=at.node.ring, clock=clock))
-    return SimpleNamespace(meta=at.node.meta, clock=clock, depots=at.depots, dr=dr, deadline=soon)
+    return SimpleNamespace(meta=at.node.meta, clock=clock, depots=at.depots, components={dr_context: dr}, deadline=soon)
 
 
 async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: TierNode) -> None:

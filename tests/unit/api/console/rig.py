@@ -28,6 +28,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import admin_pb2 as pb
+from tests.fakes.features import servicers_of
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.rest import YEAR_MS, Answer, Rest, rest
 
@@ -92,7 +93,7 @@ PAGE = Page(
     query=("word",),
     parts=(Part(name="names", load=_names, seconds=None), Part(name="settings", load=_settings, seconds=None)),
     actions={"create": _create},
-    doors=tuple(TransferRoute(method=method, path="/ui/stored", handle=_stored) for method in ("GET", "PUT")),
+    transfers=tuple(TransferRoute(method=method, path="/ui/stored", handle=_stored) for method in ("GET", "PUT")),
 )
 
 
@@ -169,7 +170,7 @@ class Rig:
         means = ConsoleContext(
             options=ConsoleOptions(node="n1", hosts=frozenset({"n1.example"}), idle_seconds=IDLE_SECONDS),
             clock=self.clock,
-            servicers=[self.admin],
+            servicers=servicers_of(self.admin),
             links=self.links,
             tokens=self.api.tokens,
             role_of=self._role_of,

@@ -7,14 +7,13 @@ import base64
 import json
 from collections.abc import AsyncIterator
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 from google.protobuf import descriptor_pool, json_format, message_factory
 
 from dwd.api.admin import bucket_rules
+from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.validation import ValidationServicer
-from dwd.api.admin.services import servicers
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.rpc.examples import EXAMPLES
@@ -28,6 +27,7 @@ from dwd.net.middleware.request import Request
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.pb.admin.v1 import jobs_pb2 as pb
+from tests.fakes.features import servicers_of
 from tests.fakes.rest import Answer, Rest, rest
 
 NOT_OFFERED = {
@@ -104,23 +104,21 @@ def jobs() -> JobsServicer:
 @pytest.fixture
 async def api(jobs: JobsServicer) -> AsyncIterator[Rest]:
     """Calls go with an admin's token."""
-    async with rest(more=admin_endpoints([jobs, ValidationServicer(UNASKED)])) as made:
+    async with rest(more=endpoints_of(jobs, ValidationServicer(UNASKED))) as made:
         made.word = made.tokens.add(TokenRole.ADMIN)
         yield made
 
 
 def test_every_method_that_operators_may_call_has_a_place_or_is_known_to_need_none() -> None:
-    services: Any = servicers(Mock(), Mock())
-    offered = {endpoint.operation.name for endpoint in admin_endpoints(services)}
+    offered = {endpoint.operation.name for endpoint in endpoints_of()}
     wanted = {name.removeprefix(PREFIX) for name, access in METHODS.items() if access.roles} - NOT_OFFERED
     assert {name.replace("_", "") for name in offered} == {name.split("/")[1].lower() for name in wanted}
     assert set(EXAMPLES) <= {name.split("/")[1] for name in wanted}
-    assert all(admin_tags(services).values()), "each service says what it is about"
+    assert all(admin_tags().values()), "each service says what it is about"
 
 
 async def test_description_lets_requests_leave_out_what_answers_always_tell() -> None:
-    services: Any = servicers(Mock(), Mock())
-    async with rest(more=admin_endpoints(services)) as api:
+    async with rest(more=endpoints_of()) as api:
         document = (await api.call("GET", "/api/v1/openapi.json", token="")).json
     told = document["components"]["schemas"]
     assert "required" not in told["Scope"], "CreateToken takes it, GetToken tells it"
@@ -129,11 +127,8 @@ async def test_description_lets_requests_leave_out_what_answers_always_tell() ->
 
 @pytest.mark.parametrize("method", EXAMPLES)
 def test_example_is_a_request(method: str) -> None:
-    services: Any = servicers(Mock(), Mock())
     operation = next(
-        endpoint.operation
-        for endpoint in admin_endpoints(services)
-        if endpoint.operation.name.replace("_", "") == method.lower()
+        endpoint.operation for endpoint in endpoints_of() if endpoint.operation.name.replace("_", "") == method.lower()
     )
     assert operation.body is not None
     name = str(operation.body.schema["$ref"]).rpartition("/")[2]
@@ -243,7 +238,7 @@ async def test_method_that_streams_adds_to_the_record_of_its_request(jobs: JobsS
         ["running", Conflict("job.fenced", "another runner took it")],
     )
     middleware.observers.append(seen.append)
-    async with rest(more=admin_endpoints([jobs]), middleware=middleware) as api:
+    async with rest(more=endpoints_of(jobs), middleware=middleware) as api:
         await api.call("GET", "/api/v1/jobs/j1:watch", token=api.tokens.add(TokenRole.ADMIN))
     assert [one.after for one in seen] == ["watched=j1"]
 
@@ -268,3 +263,7 @@ async def test_bytes_are_base64_both_ways(api: Rest) -> None:
 
 def lines(answer: Answer) -> list[Any]:
     return [json.loads(line) for line in answer.body.splitlines()]
+
+
+def endpoints_of(*servicers: object) -> Any:
+    return admin_endpoints(AdminInvoker(servicers_of(*servicers), Middleware()))

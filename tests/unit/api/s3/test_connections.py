@@ -171,4 +171,4 @@ async def test_request_is_served_while_hundreds_of_connections_wait_to_be_accept
                 rude.setblocking(False)
                 assert rude.connect_ex(("127.0.0.1", running.port)) in {0, errno.EINPROGRESS}
             assert (await running.call("GET", "/")).status == 200
-            assert running.server._gate.count < 10
+            assert running.server._limiter.count < 10

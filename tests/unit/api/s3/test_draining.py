@@ -40,7 +40,7 @@ async def test_client_at_work_is_served_and_told_to_leave_when_the_server_stops(
 
 async def test_connections_in_the_backlog_are_served_when_the_port_closes(running: Gateway) -> None:
     await running.call("GET", "/bkt?location", headers={"Connection": "close"})
-    await until(lambda: running.server._gate.count == 0)
+    await until(lambda: running.server._limiter.count == 0)
     waiting = [socket.create_connection(("127.0.0.1", running.port)) for _ in range(5)]
     for one in waiting:
         one.sendall(running.signed("GET", "/bkt?location"))
@@ -66,7 +66,7 @@ async def test_head_that_is_begun_is_waited_for_when_the_server_stops(
     monkeypatch.setattr(drain, "QUIET_SECONDS", 0.0)
     head = running.signed("GET", "/bkt?location")
     await running.send(head[:20])
-    await until(lambda: running.server._gate.head_bytes)
+    await until(lambda: running.server._limiter.head_bytes)
     async with asyncio.TaskGroup() as group:
         group.create_task(running.server.stop(PATIENT))
         await until(lambda: is_refused(running.port))

@@ -17,13 +17,14 @@ CODE = re.compile(r'"(s3\.[a-z0-9_]+)"')
 
 
 def test_every_code_the_gateway_raises_is_in_the_table() -> None:
-    root = Path(dwd.gateway.__file__).parent
-    raised = {code for path in root.rglob("*.py") for code in CODE.findall(path.read_text())}
+    roots = Path(dwd.api.s3.__file__).parent, Path(dwd.objects.__file__).with_name("s3protocol")
+    raised = {code for root in roots for path in root.rglob("*.py") for code in CODE.findall(path.read_text())}
     assert raised == {code for code in BY_CODE if code.startswith("s3.")}
 
 
 def test_every_code_the_object_api_names_is_in_the_table() -> None:
-    text = "".join(path.read_text() for path in Path(dwd.objects.__file__).parent.glob("*port*.py"))
+    paths = Path(dwd.objects.__file__).parent.glob("*.py")
+    text = "".join(path.read_text() for path in paths if re.search(r"(^|_)port", path.name))
     named = set(re.findall(r"(?<!dwd\.)objects\.[a-z_]+", text))
     assert named <= BY_CODE.keys()
     assert len(named) > 8

@@ -7,13 +7,12 @@ import re
 from typing import Any
 
 import pytest
-from google.protobuf import descriptor_pool, message_factory
+from google.protobuf import message_factory
 
-import dwd.api.admin.services  # noqa: F401 - it loads every service
 from dwd.api.admin.rpc.middleware.calls import describe, effect_of
 from dwd.api.admin.rpc.middleware.fields import AUDITED, audited_fields
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS
+from dwd.api.plugins.registry import AUDITED_FIELDS, METHODS, method_descriptor
 from dwd.base.formats.audit.events import Outcome, encode_event
 from dwd.base.redaction import SECRET_NAME
 from dwd.base.remarks import kept_remark
@@ -49,8 +48,7 @@ def fill(message: Any, *, hidden: bool = False, depth: int = 0) -> None:
 def test_no_record_of_any_method_holds_a_secret() -> None:
     told = 0
     for name in NAMES:
-        service, _, method = name.partition("/")
-        described = descriptor_pool.Default().FindServiceByName(PREFIX[1:] + service).methods_by_name[method]
+        described = method_descriptor(name)
         message = message_factory.GetMessageClass(described.input_type)()
         fill(message)
         request = Request(door=Interface.GRPC, action=name, effect=Effect.ADMIN, headers={"authorization": "hush"})
@@ -60,7 +58,7 @@ def test_no_record_of_any_method_holds_a_secret() -> None:
         assert b"aHVzaA" not in body, name
         told += b"plain" in body
     assert told > len(NAMES) / 2
-    assert not any(map(SECRET.search, AUDITED))
+    assert not any(map(SECRET.search, AUDITED | AUDITED_FIELDS))
 
 
 def test_secret_in_a_harmless_field_is_taken_out() -> None:
@@ -106,3 +104,8 @@ def test_reason_loses_what_looks_like_a_secret(typed: str, kept: str) -> None:
 
 def test_key_that_a_stranger_chose_is_cut() -> None:
     assert len(event_of(Request(door=Interface.S3, key="k" * 8_000), Outcome.FAILED, 0).target) == 1_024
+
+
+def test_fields_that_a_feature_declares_are_recorded() -> None:
+    assert "ops" in audited_fields(alert_channels_pb2.OpsGenieOptions(teams=["ops"]))
+    assert "5m" in audited_fields(StartJobRequest(arguments={"soak": "5m"}))

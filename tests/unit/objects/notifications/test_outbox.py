@@ -26,10 +26,10 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import WRITING
 from dwd.net.middleware.request import Interface, Request
 from dwd.objects.core.headers import encode_headers
-from dwd.objects.notifications.outbox_worker import OUTBOX_BYTES_MAX
 from dwd.objects.notifications.sender import SKEW_MS_MAX
 from dwd.objects.notifications.webhook import Webhook
 from dwd.objects.restore import restoring
+from dwd.objects.settings import OUTBOX_BYTES_MAX
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
 from tests.fakes.meta_nodes import SHARD, soon

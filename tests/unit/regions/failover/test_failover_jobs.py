@@ -31,6 +31,7 @@ from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.replication import lag_watch, sender
 from dwd.regions.replication.messages import Offer
+from dwd.regions.settings import WHEN_CUT_OFF
 from tests.fakes.meta_group import SHARD
 from tests.fakes.meta_nodes import CLOCK, soon
 from tests.fakes.regions import BUCKET, USER, Site, World, federation
@@ -311,7 +312,7 @@ async def test_a_fenced_region_opens_although_both_sides_made_a_bucket_of_one_na
 
 
 async def when_cut_off(site: Site, chosen: str) -> None:
-    await site.meta.control(SetSetting(name=isolation.WHEN_CUT_OFF.name, value=chosen), deadline=soon())
+    await site.meta.control(SetSetting(name=WHEN_CUT_OFF.name, value=chosen), deadline=soon())
 
 
 def diverted(site: Site) -> str:

@@ -149,7 +149,7 @@ async def test_a_write_stays_whole_when_its_quorum_fails(world: World, monkeypat
     for _ in range(2):
         with pytest.raises(OutcomeUnknown) as raised:
             await eu.objects.complete_upload(USER, BUCKET, "m", upload.upload_id, parts, deadline=soon())
-    assert "held by eu only" in problem_of(raised.value, "id", for_operator=False).detail
+    assert "held by eu only" in problem_of(raised.value, "id", for_operator=False)["detail"]
     async with doors(world) as (door, _):
         refused(await door.call("PUT", "/bkt/k", data), 503, "held by eu only", "us: lost")
         world.wires.cut("eu", "us")

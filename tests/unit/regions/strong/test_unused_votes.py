@@ -11,8 +11,9 @@ from dwd.base.errors import NotFound, PermissionDenied
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 from dwd.regions.strong.reconciler import StrongReconciler
-from dwd.regions.strong.unused_votes import DEFAULT_ROWS, DELETED_KEYS_MAX, UnusedVotes
+from dwd.regions.strong.unused_votes import UnusedVotes
 from tests.fakes.regions import BUCKET, USER
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site

@@ -6,7 +6,6 @@ the node holds a value of its own, the part is asked.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -24,6 +23,7 @@ from dwd.meta.core.control.settings.commands import GetSettingsHistory
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from dwd.pb.admin.v1 import settings_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 
 CURRENT = "current"
 CATCH_UP_SECONDS = PEER_SECONDS / 2
@@ -57,21 +57,21 @@ async def on_nodes(
         wanted = _resolved(own, stored, row.node)
         found = pb.SettingOnNode(node=row.name, should_use=", ".join(wanted.values()))
         try:
-            told = await _ask(context, row.node, pb.SettingsInUseRequest(keys=own, catch_up=catch_up))
+            reported = await _ask(context, row.node, pb.SettingsInUseRequest(keys=own, catch_up=catch_up))
         except VersionRefused:
             found.state, found.why = "unaware", "its daemon is too old to tell"
         except DwError as error:
             found.state, found.why = "unreachable", f"it gave no answer ({error.code})"
         else:
-            found.uses = ", ".join(told.values[key] for key in wanted if key in told.values)
-            found.behind.extend(split_key(key)[0] for key, value in wanted.items() if told.values.get(key) != value)
-            found.state, found.why = _verdict(wanted, told, version)
+            found.uses = ", ".join(reported.values[key] for key in wanted if key in reported.values)
+            found.behind.extend(split_key(key)[0] for key, value in wanted.items() if reported.values.get(key) != value)
+            found.state, found.why = _state(wanted, reported, version)
         return found
 
     owners = {key: split_key(key)[1].node for key in keys}
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: row.name)
     asked = ((row, [key for key, owner in owners.items() if owner in {None, row.node}]) for row in rows)
-    return list(await asyncio.gather(*(one(row, own) for row, own in asked if own)))
+    return await map_concurrent(((row, own) for row, own in asked if own), lambda pair: one(*pair))
 
 
 async def all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
@@ -100,13 +100,13 @@ def _resolved(keys: Iterable[str], stored: Stored, node: NodeId) -> dict[str, st
     return values
 
 
-def _verdict(wanted: Mapping[str, str], told: pb.SettingsInUse, version: int) -> tuple[str, str]:
-    if unknown := [key for key in wanted if key not in told.values]:
+def _state(wanted: Mapping[str, str], reported: pb.SettingsInUse, version: int) -> tuple[str, str]:
+    if unknown := [key for key in wanted if key not in reported.values]:
         return "unaware", f"its daemon does not know {split_key(unknown[0])[0]}"
-    if all(told.values[key] == value for key, value in wanted.items()):
+    if all(reported.values[key] == value for key, value in wanted.items()):
         return CURRENT, ""
-    if told.version < version:
-        return "lagging", f"its copy of control has version {told.version} of the settings, not {version}"
-    if told.version > version:
-        return "different", f"somebody made version {told.version} meanwhile"
+    if reported.version < version:
+        return "lagging", f"its copy of control has version {reported.version} of the settings, not {version}"
+    if reported.version > version:
+        return "different", f"somebody made version {reported.version} meanwhile"
     return "different", "it has the newest settings, and works with another value"

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import Any
-
-import grpc
 
 from dwd.api.admin.admin_only import require_admin_for
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.cluster_settings import queries
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, in_use_here, on_nodes
 from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits
@@ -22,15 +19,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from dwd.pb.admin.v1 import settings_pb2_grpc
 
-Context = grpc.aio.ServicerContext[Any, Any]
 
-
-class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
-    """One a node."""
-
-    def __init__(self, context: AdminContext) -> None:
-        self._context = context
-
+class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsServicer):
     async def ListClusterSettings(
         self, request: pb.ListClusterSettingsRequest, context: Context
     ) -> pb.ListClusterSettingsReply:
@@ -45,7 +35,7 @@ class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
         return await queries.list_versions(self._context, request)
 
     async def PlanSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
-        return self._told(await make_plan(self._context, partial(self._plan, request), expected=_expected(request)))
+        return self._describe(await make_plan(self._context, partial(self._plan, request), expected=_expected(request)))
 
     async def ChangeSettings(self, request: pb.SettingsChangeRequest, context: Context) -> pb.SettingsChange:
         peer = peer_of(context)
@@ -59,7 +49,7 @@ class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
         plan, version = await apply_plan(
             self._context, allowed, by=str(peer), reason=request.reason, expected=_expected(request)
         )
-        reply = self._told(plan)
+        reply = self._describe(plan)
         keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
         nodes = await on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
         reply.version, reply.nodes = version, len(nodes)
@@ -78,14 +68,14 @@ class ClusterSettingsServicer(settings_pb2_grpc.ClusterSettingsServicer):
         name = back.name and setting_named(self._context, back.name).name
         return plan_rollback(self._context, back.to if back.HasField("to") else None, name, snapshot)
 
-    def _edit(self, wished: pb.SettingWish) -> SettingEdit:
-        setting = setting_named(self._context, wished.name)
-        scope = scope_named(self._context, node=wished.node, bucket=wished.bucket, region=wished.region)
+    def _edit(self, requested: pb.SettingWish) -> SettingEdit:
+        setting = setting_named(self._context, requested.name)
+        scope = scope_named(self._context, node=requested.node, bucket=requested.bucket, region=requested.region)
         require_scope(setting, scope)
-        text = wished.value if wished.HasField("value") else None
+        text = requested.value if requested.HasField("value") else None
         return parse_edit(setting, text, node=scope.node, bucket=scope.bucket, region=scope.region)
 
-    def _told(self, plan: Plan) -> pb.SettingsChange:
+    def _describe(self, plan: Plan) -> pb.SettingsChange:
         moves = (
             pb.SettingMove(
                 name=effect.setting.name,

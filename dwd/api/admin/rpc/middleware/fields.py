@@ -1,7 +1,7 @@
 """Extracts the fields of an admin API call for the audit log, without secrets or object data.
 
-Invariants: bytes are never logged. A string is logged only if its field is listed in `AUDITED`, so a new field is
-withheld until someone reviews it. The same applies to job arguments and `AUDITED_ARGUMENTS`.
+Invariants: bytes are never logged. A string is logged only if `AUDITED` or a feature lists its field, so a new field
+is withheld until someone reviews it. The same applies to job arguments and `AUDITED_ARGUMENTS`.
 """
 
 from __future__ import annotations
@@ -13,28 +13,23 @@ from typing import Any
 
 from google.protobuf.message import Message
 
+from dwd.api.plugins.registry import AUDITED_FIELDS, AUDITED_JOB_ARGUMENTS
 from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
 from dwd.base.remarks import without_secrets
 
 AUDITED = frozenset(
     """
-    access action add add_escrows address after arguments backup block bucket buckets channel channels comment
-    consistency content_type credential criticality cron depot detector detectors device encryption endpoint
-    endpoints escrows etag fingerprint format group_by hash holder hook id ids index job keep key kind labels
-    location matchers name named_key names networks node nodes outcome owner pace part place places
-    plan_hash prefix priorities profile purpose rack reason recipients region regions relearn_without remove
-    remove_devices remove_nodes repo request_id role rpo_guard s3_url scenario schedule schedules seen seen_etag
-    sender severities severity step strategy suffix tags target target_prefix teams tier types unset upload user
-    value version voters work zone framework note person pattern
+    access action after arguments block bucket buckets consistency content_type criticality depot device encryption
+    endpoint endpoints etag fingerprint hash holder hook id job keep key kind labels name named_key node nodes owner
+    pace places plan_hash prefix profile rack reason region regions relearn_without remove_devices remove_nodes role
+    rpo_guard s3_url schedule seen seen_etag strategy suffix tier types unset upload user value version voters zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 AUDITED_ARGUMENTS = frozenset(
     """
-    accounts approve at at_once authority auto_finalize backup bucket canary class connect convert criticality delete
-    depth device discard drain drill every fallback forget fresh from full group here hold instant leave method node
-    on_failure operators_minutes order outward overwrite pace pages policy prefix prefix_map profile rate reason
-    region regions remote replace repo return rows_per_second rpo rto runbook scenario serve shard soak speed
-    successor target there tier timeout to to_bucket versions waive zone
+    accounts at authority backup bucket convert criticality delete device drain drill every fallback from full group
+    here instant node operators_minutes outward pace pages policy prefix profile rate reason region remote replace
+    repo return serve shard speed successor there tier to to_bucket versions zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 """People choose the names of a job's arguments freely, so an unknown name may be a secret too."""
@@ -56,7 +51,7 @@ def _document(message: Message) -> dict[str, object]:
 
 def _field(field: Any, value: Any) -> object:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        if not _is_told(field):
+        if not _is_audited(field):
             return REDACTED
         if field.name == "arguments":
             return _arguments(value)
@@ -69,23 +64,24 @@ def _field(field: Any, value: Any) -> object:
 
 
 def _arguments(arguments: Mapping[str, str]) -> dict[str, str]:
-    told = {name: _text(arguments[name], name) for name in sorted(AUDITED_ARGUMENTS.intersection(arguments))}
-    others = len(arguments) - len(told)
-    return {**told, REDACTED: f"{others} more"} if others else told
+    names = sorted((AUDITED_ARGUMENTS | AUDITED_JOB_ARGUMENTS).intersection(arguments))
+    kept = {name: _text(arguments[name], name) for name in names}
+    others = len(arguments) - len(kept)
+    return {**kept, REDACTED: f"{others} more"} if others else kept
 
 
 def _single(field: Any, value: Any) -> object:
     if isinstance(value, Message):
         return _document(value)
     if isinstance(value, str | bytes):
-        return _text(value, field.name) if _is_told(field) else REDACTED
+        return _text(value, field.name) if _is_audited(field) else REDACTED
     if field.enum_type is not None and value in field.enum_type.values_by_number:
         return field.enum_type.values_by_number[value].name
     return str(value) if isinstance(value, float) else value
 
 
-def _is_told(field: Any) -> bool:
-    return field.name in AUDITED and not field.GetOptions().debug_redact
+def _is_audited(field: Any) -> bool:
+    return (field.name in AUDITED or field.name in AUDITED_FIELDS) and not field.GetOptions().debug_redact
 
 
 def _text(value: object, name: str = "") -> str:

@@ -1,0 +1,46 @@
+"""What the servicers of the admin API share: their base class, and the way to ask other nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeVar
+
+import grpc
+
+from dwd.api.admin.context import PEER_SECONDS, AdminContext
+from dwd.base.ids import NodeId
+from dwd.net.rpc.calls import call
+from dwd.runtime.concurrency import fan_out
+
+Context = grpc.aio.ServicerContext[Any, Any]
+R = TypeVar("R")
+
+
+class Servicer:
+    """A node builds each servicer once, at its first call."""
+
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+
+
+async def ask_nodes(
+    context: AdminContext,
+    method: Callable[[grpc.aio.Channel], Any],
+    request: object,
+    local: Callable[[], Awaitable[R]] | R,
+    nodes: Iterable[NodeId] | None = None,
+) -> dict[NodeId, R]:
+    """Calls a method on these nodes, or on all. Returns the replies that came in time, in the order of the nodes.
+
+    `local` is this node's reply, or makes it. Its errors are raised.
+    """
+
+    async def ask(node: NodeId) -> R:
+        return await call(method(context.channels.to(node)), request, seconds=PEER_SECONDS, mutation=False)
+
+    asked = [row.node for row in context.meta.view.topology().nodes] if nodes is None else list(nodes)
+    others = fan_out((node for node in asked if node != context.node), ask)
+    own, replies = await asyncio.gather(local(), others) if callable(local) else (local, await others)
+    replies[context.node] = own
+    return {node: replies[node] for node in asked if node in replies}

@@ -1,0 +1,97 @@
+"""Calls this node's admin API in process, for the console, the REST API, runbooks and self-tests.
+
+Invariant: as over gRPC, the record of a refusal says what was asked for, and a refusal comes before any complaint
+about the fields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, suppress
+from dataclasses import dataclass
+from typing import Any
+
+from google.protobuf.message import Message
+
+from dwd.api.admin.rpc.handlers import Servicers, implementation
+from dwd.api.admin.rpc.middleware import calls
+from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, require_method
+from dwd.base.errors import DwError, PermissionDenied
+from dwd.meta.core.control.rows import Role
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
+from dwd.net.pki.peers import Peer
+from dwd.net.rpc.guard import calling
+
+
+class AdminCall:
+    """One call of a method such as "Jobs/SetJob". `message` builds its first message, or raises InvalidArgument."""
+
+    def __init__(self, origin: Request, peer: Peer, role: Role, method: str, message: Callable[[], Message]) -> None:
+        self.peer, self.role, self.message = peer, role, message
+        self.request = calls.call_of(origin, method)
+        identify(self.request, peer, role)
+
+
+@dataclass(frozen=True, slots=True)
+class AdminInvoker:
+    """Each method raises PermissionDenied, Unavailable, and whatever the middleware and the servicer raise."""
+
+    servicers: Servicers
+    middleware: Middleware
+    ensure_fresh: Callable[[], Awaitable[None]] | None = None
+    """Raises Unavailable while the replica of the control group is stale. None skips that check."""
+
+    async def authorize(self, request: Request, role: Role, message: Callable[[], Message]) -> None:
+        """Checks the role and the freshness. Whoever calls this directly has to finish the request."""
+        method = PREFIX + request.action
+        try:
+            require_method(role, method)
+        except PermissionDenied:
+            with suppress(DwError):
+                calls.describe(request, message())
+            raise
+        if self.ensure_fresh is not None and not METHODS[method].without_control:
+            await self.ensure_fresh()
+
+    async def unary(self, call: AdminCall, *, dry_run: bool = False) -> Any:
+        """Returns the reply. A dry run is checked and recorded, but does not reach the servicer."""
+        behaviour = await self._behaviour(call, dry_run=dry_run)
+        with calling(call.peer):
+            return await calls.unary(self.middleware, call.request, call.message(), behaviour)
+
+    async def poll(self, call: AdminCall) -> Any:
+        """Reads the cluster's state without the middleware's checks. Only a refusal is recorded."""
+        behaviour, message = await self._behaviour(call), call.message()
+        calls.describe(call.request, message)
+        with calling(call.peer), self.middleware.refusing(call.request):
+            return await behaviour(message)
+
+    async def stream(self, call: AdminCall) -> AsyncGenerator[Any, None]:
+        """Yields the replies of a method that streams them."""
+        behaviour = await self._behaviour(call)
+        async with aclosing(calls.streaming(self.middleware, call.request, call.message(), behaviour)) as replies:
+            while True:
+                with calling(call.peer):
+                    reply = await anext(replies, None)
+                if reply is None:
+                    return
+                yield reply
+
+    async def upload(self, call: AdminCall, messages: AsyncIterator[Message]) -> Any:
+        """Calls a method that takes a stream. `messages` includes the first."""
+        behaviour = await self._behaviour(call)
+        with calling(call.peer):
+            return await calls.uploading(self.middleware, call.request, messages, behaviour)
+
+    async def _behaviour(self, call: AdminCall, *, dry_run: bool = False) -> Callable[[Any], Any]:
+        with self.middleware.refusing(call.request):
+            await self.authorize(call.request, call.role, call.message)
+        method = _skip if dry_run else await implementation(self.servicers, call.request.action)
+        return lambda message: method(message, None)
+
+
+async def _skip(_message: Message, _context: None) -> None:
+    """Stands in for the servicer in a dry run."""

@@ -1,0 +1,109 @@
+"""Lists, inspects, deletes and creates buckets."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.access_lists import read_acl_headers
+from dwd.api.s3.core.bucket_access import ownership_of_headers
+from dwd.api.s3.core.bucket_list import buckets_document, read_buckets_query
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, encode_tags, tags_of
+from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply, xml_reply
+from dwd.api.s3.operations.bucket_tagging import DOCUMENT_BYTES_MAX
+from dwd.api.s3.operations.bucket_tagging import KIND as TAGGING
+from dwd.base.errors import AlreadyExists, InvalidArgument
+from dwd.base.versions import Versioning
+from dwd.base.work import Work
+from dwd.meta.core.control.documents import OBJECT_LOCK
+from dwd.objects.access.acl import Canned
+from dwd.objects.access.acl_spec import AclSpec
+from dwd.objects.core.object_lock import LockRule, encode_rule
+from dwd.objects.s3protocol.xml_read import children, malformed, parse_document, text_of
+from dwd.runtime.turns import in_turns
+
+_NAMESPACE = "x-amz-bucket-namespace"
+FIRST_REGION = "us-east-1"
+"""Here, and nowhere else, to make a bucket again that one has already succeeds. Clients do so after a failure, and what
+they ask for comes after the bucket: so what is missing of it is made up for.
+"""
+
+
+async def handle_list(exchange: Exchange) -> Reply:
+    """GET /: ListBuckets. Source: AWS ListBuckets."""
+    query = read_buckets_query(exchange.head.query, exchange.options.region)
+    buckets = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
+    return xml_reply(await in_turns(buckets_document(query, buckets, exchange.caller.user)))
+
+
+async def handle_head(exchange: Exchange) -> Reply:
+    """HEAD /bucket: HeadBucket. Source: AWS HeadBucket."""
+    await exchange.objects.bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return Reply(headers={"x-amz-bucket-region": exchange.options.region, "Content-Type": XML_TYPE}, length=0)
+
+
+async def handle_delete(exchange: Exchange) -> Reply:
+    """DELETE /bucket: DeleteBucket. Source: AWS DeleteBucket."""
+    await exchange.objects.delete_bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    return Reply(status=204)
+
+
+async def handle_put(exchange: Exchange) -> Reply:
+    """PUT /bucket: CreateBucket. Source: AWS CreateBucket."""
+    bucket = exchange.head.bucket
+    if exchange.head.headers.get(_NAMESPACE, "global") != "global":
+        raise InvalidArgument("s3.not_implemented", "Only the global namespace is offered.", header=_NAMESPACE)
+    location, tags = await exchange.document(_read_configuration, DOCUMENT_BYTES_MAX)
+    if location and location != exchange.options.region:
+        raise InvalidArgument(
+            "s3.illegal_location",
+            f"The {location[:64]} location constraint is incompatible for the region specific endpoint this request "
+            "was sent to.",
+        )
+    ownership, acl = ownership_of_headers(exchange.head.headers), read_acl_headers(exchange.head.headers)
+    try:
+        await exchange.objects.create_bucket(
+            exchange.caller, bucket, ownership=ownership, acl=acl, deadline=exchange.deadline()
+        )
+    except AlreadyExists as error:
+        if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
+            raise
+        await _require_same_access(exchange, acl)
+        if tags and await exchange.kept_document(TAGGING) not in {b"", tags}:
+            raise
+        if ownership is not None:
+            await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
+    if exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true":
+        await _enable_locks(exchange)
+    if tags:
+        await exchange.keep_document(TAGGING, tags)
+    return Reply(headers={"Location": f"/{bucket}"})
+
+
+async def _enable_locks(exchange: Exchange) -> None:
+    """Leaves a rule alone that the bucket has already."""
+    caller, bucket = exchange.caller, exchange.head.bucket
+    if not (await exchange.objects.bucket(caller, bucket, deadline=exchange.deadline())).locks:
+        await exchange.objects.set_versioning(caller, bucket, Versioning.ENABLED, deadline=exchange.deadline())
+        await exchange.keep_document(OBJECT_LOCK, encode_rule(LockRule()))
+
+
+async def _require_same_access(exchange: Exchange, wanted: AclSpec | None) -> None:
+    """Raises AlreadyExists unless the bucket that is there lets in whom the new one was to."""
+    found = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    spec = wanted or AclSpec(canned=Canned.PRIVATE)
+    if found.acl != spec.acl(found.owner, found.owner):
+        raise AlreadyExists(
+            "objects.bucket_exists",
+            "The bucket is there already, with another access control list.",
+            bucket=exchange.head.bucket,
+        )
+
+
+def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
+    """Returns the region and the encoded tags; either may be empty. Raises InvalidArgument."""
+    if not data.strip():
+        return "", b""
+    tree = yield from parse_document(data, "CreateBucketConfiguration")
+    sets = children(tree, "Tags")
+    if len(sets) > 1 or any(child.children and child.name != "Tags" for child in tree.children):
+        raise malformed("only LocationConstraint and one Tags are known; directory buckets are not offered")
+    tags = tags_of(sets[0], BUCKET_TAGS_MAX) if sets else {}
+    return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

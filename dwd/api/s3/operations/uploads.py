@@ -1,0 +1,160 @@
+"""Multipart uploads."""
+
+from __future__ import annotations
+
+from dwd.api.s3.core.access_lines import Touched
+from dwd.api.s3.core.access_lists import read_acl_headers
+from dwd.api.s3.core.conditions import write_precondition
+from dwd.api.s3.core.copy_source import read_copy_source
+from dwd.api.s3.core.documents import completed, copy_result
+from dwd.api.s3.core.encryption import customer_key, encryption_headers, reject_sse_headers
+from dwd.api.s3.core.lifecycle import expiry_headers
+from dwd.api.s3.core.parameters import object_size, page_limit, part_number, whole_number
+from dwd.api.s3.core.payload import PUT_BYTES_MAX
+from dwd.api.s3.core.ranges import parse_copy_range
+from dwd.api.s3.core.uploads import (
+    DOCUMENT_BYTES_MAX,
+    claims_composite,
+    completion_checksum,
+    initiated,
+    parts_document,
+    read_completion,
+    upload_checksum,
+)
+from dwd.api.s3.core.versions import written_headers
+from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
+from dwd.base.errors import InvalidArgument
+from dwd.net.middleware.request import Effect
+from dwd.objects.s3protocol.checksums import HEADER_OF
+from dwd.objects.values import Claim
+from dwd.runtime.turns import in_turns
+
+
+async def handle_create(exchange: Exchange) -> Reply:
+    """POST /bucket/key?uploads: CreateMultipartUpload. Source: AWS CreateMultipartUpload."""
+    head = exchange.head
+    kind, composite = upload_checksum(head.headers)
+    info = await exchange.objects.create_upload(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        headers=upload_headers(exchange),
+        checksum_kind=kind,
+        checksum_composite=composite,
+        encryption=await encryption_of(exchange),
+        acl=read_acl_headers(head.headers),
+        deadline=exchange.deadline(),
+    )
+    headers = encryption_headers(info.encryption, head.headers, info.kms)
+    if kind is not None:
+        headers["x-amz-checksum-algorithm"] = kind.value
+        headers["x-amz-checksum-type"] = "COMPOSITE" if composite else "FULL_OBJECT"
+    return xml_reply(initiated(info), headers)
+
+
+async def handle_put_part(exchange: Exchange) -> Reply:
+    """PUT /bucket/key?partNumber&uploadId: UploadPart. Source: AWS UploadPart."""
+    head = exchange.head
+    number = part_number(head.query.get("partNumber", ""))
+    body = exchange.body()
+    part = await exchange.objects.put_part(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        head.query["uploadId"],
+        number,
+        body,
+        encryption=await encryption_of(exchange),
+        deadline=exchange.deadline(body.bytes_max),
+    )
+    exchange.request.size, exchange.request.sample = part.size, body.sample
+    headers = {"ETag": f'"{part.etag}"', **encryption_headers(part.encryption, head.headers, part.kms)}
+    if part.checksum is not None:
+        headers[HEADER_OF[part.checksum.kind]] = part.checksum.value
+    return Reply(headers=headers)
+
+
+async def handle_copy_part(exchange: Exchange) -> Reply:
+    """PUT /bucket/key?partNumber&uploadId with x-amz-copy-source: UploadPartCopy. Source: AWS UploadPartCopy."""
+    head = exchange.head
+    reject_sse_headers(head.headers)
+    number = part_number(head.query.get("partNumber", ""))
+    source = read_copy_source(head.headers, secure=exchange.secure)
+    async with exchange.part(Effect.READ, source.bucket, source.key, source.version):
+        part = await exchange.objects.copy_part(
+            exchange.caller,
+            source,
+            parse_copy_range(head.headers.get("x-amz-copy-source-range")),
+            head.bucket,
+            head.key,
+            head.query["uploadId"],
+            number,
+            customer_key=customer_key(head.headers, secure=exchange.secure),
+            deadline=exchange.deadline(PUT_BYTES_MAX),
+        )
+    return xml_reply(
+        copy_result("CopyPartResult", part.etag, part.modified_unix_ms, part.checksum),
+        encryption_headers(part.encryption, head.headers, part.kms),
+        touched=[Touched(operation="REST.COPY.PART_GET", bucket=source.bucket, key=source.key, version=source.version)],
+    )
+
+
+async def handle_list_parts(exchange: Exchange) -> Reply:
+    """GET /bucket/key?uploadId: ListParts. Source: AWS ListParts."""
+    head = exchange.head
+    after = whole_number(head.query, "part-number-marker", default=0)
+    limit = page_limit(head.query, "max-parts")
+    page = await exchange.objects.list_parts(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        head.query["uploadId"],
+        after=after,
+        limit=max(limit, 1),
+        customer_key=customer_key(head.headers, secure=exchange.secure),
+        deadline=exchange.deadline(),
+    )
+    document = parts_document(page, after=after, limit=limit)
+    return xml_reply(await in_turns(document))
+
+
+async def handle_complete(exchange: Exchange) -> Reply:
+    """POST /bucket/key?uploadId: CompleteMultipartUpload. Source: AWS CompleteMultipartUpload."""
+    head = exchange.head
+    # Here x-amz-checksum-* speaks of the whole object, not of this document.
+    parts = await exchange.document(read_completion, DOCUMENT_BYTES_MAX, own_checksum=False)
+    info = await exchange.objects.complete_upload(
+        exchange.caller,
+        head.bucket,
+        head.key,
+        head.query["uploadId"],
+        parts,
+        claim=Claim(
+            checksum=completion_checksum(head.headers),
+            checksum_composite=claims_composite(head.headers),
+            size=object_size(head.headers),
+            customer_key=customer_key(head.headers, secure=exchange.secure),
+        ),
+        precondition=write_precondition(head.headers),
+        deadline=exchange.deadline(),
+    )
+    headers = {
+        **encryption_headers(info.encryption, {}, info.headers.kms),
+        **written_headers(info.version),
+        **expiry_headers(exchange.objects.expiry(info)),
+    }
+    return xml_reply(completed(exchange.url_of(head.key), info), headers)
+
+
+async def handle_abort(exchange: Exchange) -> Reply:
+    """DELETE /bucket/key?uploadId: AbortMultipartUpload. Source: AWS AbortMultipartUpload."""
+    head = exchange.head
+    if "x-amz-if-match-initiated-time" in head.headers:
+        raise InvalidArgument(
+            "s3.not_implemented", "x-amz-if-match-initiated-time is for directory buckets. Leave it out."
+        )
+    await exchange.objects.abort_upload(
+        exchange.caller, head.bucket, head.key, head.query["uploadId"], deadline=exchange.deadline()
+    )
+    return Reply(status=204)

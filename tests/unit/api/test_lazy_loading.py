@@ -1,0 +1,49 @@
+"""The APIs load their code at the first request that needs it."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import DEFAULT, Mock
+
+import pytest
+
+import dwd
+from dwd.base.errors import Unavailable
+from dwd.runtime import lazy
+from tests.fakes.features import FakeContext
+from tests.fakes.rest import rest
+
+
+async def test_probes_load_nothing_and_a_failed_load_is_repeated() -> None:
+    load = Mock(side_effect=[Unavailable("node.cannot_load", "unreadable"), DEFAULT], return_value=None)
+    async with rest(on_load=lambda: load() or DEFAULT) as api:
+        assert [(await api.call("GET", path)).status for path in ("/health/live", "/metrics")] == [200, 200]
+        assert not load.called
+        assert (await api.call("GET", "/api/v1/blobs")).json["code"] == "node.cannot_load"
+        answers = await asyncio.gather(*(api.call("GET", "/api/v1/blobs") for _ in range(3)))
+        assert ([one.status for one in answers], load.call_count) == ([200] * 3, 2)
+
+
+async def test_validation_loads_every_module_that_declares_a_field(monkeypatch: pytest.MonkeyPatch) -> None:
+    root, load = Path(dwd.__file__).parent, Mock(wraps=lazy.load)
+    declaring = {
+        ".".join(path.relative_to(root.parent).with_suffix("").parts)
+        for path in root.rglob("*.py")
+        if "validation.fields" in (text := path.read_text()) and re.search(r"(?m)^(\w+ = )?declare\(", text)
+    }
+    monkeypatch.setattr(lazy, "load", load)
+    await FakeContext().servicer("Validation")
+    assert declaring
+    assert declaring <= {call.args[0].partition(":")[0] for call in load.call_args_list}
+
+
+@pytest.mark.slow
+def test_listener_and_status_import_no_other_endpoints() -> None:
+    code = "import sys, dwd.node.console, dwd.api.rest.probes, dwd.api.admin.rpc.status; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120)
+    late = r"rest\.(?:blobs|rpc|core\.models|core\.openapi)|pb\.comments|console\.(?:site|rpc)|admin\.rpc\.servicer"
+    assert re.findall(late, modules) == []
