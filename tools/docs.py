@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 import dwd.node.features  # noqa: F401 - it registers what the features declare
+from dwd.features.metrics import catalogue
 from dwd.node.config.document import document
 from tools import alerts, metrics, prometheus_rules, rights, settings, sql_tables, versions
 from tools.commands import reference
@@ -29,6 +30,7 @@ def documents() -> dict[Path, str]:
         ROOT / "docs" / "settings.md": settings.reference(),
         ROOT / "docs" / "sql-tables.md": sql_tables.reference(),
         ROOT / "docs" / "versions.md": versions.reference(),
+        catalogue.FILE: metrics.catalogue_text(),
     }
 
 

@@ -19,6 +19,7 @@ ALLOWED = {
         dwctl/commands/features/audit/exports.py dwd/api/admin/rpc/status.py dwd/api/console/rendering.py
         dwd/base/former_paths.py dwd/base/requirements.py dwd/features/compliance/reports/library.py
         dwd/features/diagnosis/system.py dwd/features/drills/scratch/ dwd/features/runbooks/library.py
+        dwd/features/metrics/catalogue.py
         dwd/features/upgrade/kubernetes/api.py dwd/meta/store/database.py dwd/node/gateway_workers/build.py dwd/runtime/
     """,
     "files that dwd or dwctl wrote for itself": """

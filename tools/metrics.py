@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator
 from importlib import import_module
@@ -9,6 +10,7 @@ from itertools import groupby
 from pathlib import Path
 from textwrap import fill
 
+from dwd.features.metrics.catalogue import kind
 from dwd.runtime.observability.metrics import Histogram, Instrument, instruments
 from dwd.runtime.observability.prometheus_names import UNIT_WORDS, prometheus_name
 
@@ -57,6 +59,14 @@ def reference() -> str:
     """Returns the text of docs/metrics.md."""
     areas = groupby(declared(), key=lambda instrument: instrument.name.split(".")[1])
     return HEAD + "".join(f"\n## {area}\n\n" + "".join(map(_entry, members)) for area, members in areas)
+
+
+def catalogue_text() -> str:
+    """Returns the file from which `dwd.features.metrics.catalogue` knows the metrics of modules that are not loaded."""
+    rows = (
+        (one.name, kind(one), one.unit, one.labels, one.description, getattr(one, "bounds", ())) for one in declared()
+    )
+    return "".join(json.dumps(row) + "\n" for row in rows)
 
 
 def _entry(instrument: Instrument) -> str:

@@ -8,9 +8,9 @@ from textwrap import fill
 from dwd.api.plugins.access import EVERYBODY, PREFIX, role_name
 from dwd.api.plugins.registry import METHODS
 from dwd.features.sql.core.catalogue import Table
-from dwd.features.sql.core.tables import NARROWING, TABLES, TIME
-from dwd.features.sql.tables.buckets import FOR_OPERATORS
-from dwd.features.sql.tables.rights import OF_TABLES
+from dwd.features.sql.core.tables import TIME
+from dwd.features.sql.tables.rights import FOR_OPERATORS
+from dwd.features.sql.tables.system_tables import all_tables, operator_tables
 from tools.metrics import COLUMNS
 
 HEAD = f"""\
@@ -31,11 +31,11 @@ A query fails where you lack a right. It never leaves out a row or a value in si
 
 
 def reference() -> str:
-    return "\n".join([HEAD, *(line for table in TABLES for line in _section(table))])
+    return "\n".join([HEAD, *(line for table in all_tables() for line in _section(table))])
 
 
 def _section(table: Table) -> Iterator[str]:
-    pushed = ", ".join(f"`{name}`" for name in NARROWING[table.name]) or "nothing"
+    pushed = ", ".join(f"`{name}`" for name in table.pushed_down) or "nothing"
     yield f"## {table.name}\n"
     yield fill(f"{table.comment} {_readers(table)} Pushed down: {pushed}.", COLUMNS) + "\n"
     yield "| column | type | meaning |\n| --- | --- | --- |"
@@ -45,8 +45,8 @@ def _section(table: Table) -> Iterator[str]:
 
 
 def _readers(table: Table) -> str:
-    if table.name not in OF_TABLES:
+    if table.name not in operator_tables():
         return "It is for users and operators."
-    roles = METHODS[PREFIX + OF_TABLES[table.name]].roles
+    roles = METHODS[PREFIX + operator_tables()[table.name].method].roles
     named = "every role" if roles == EVERYBODY else "the roles " + " and ".join(sorted(map(role_name, roles)))
     return f"It is for operators of {named}."

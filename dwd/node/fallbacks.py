@@ -10,8 +10,8 @@ import google_crc32c
 from google.protobuf.internal import api_implementation
 
 from dwd.api.s3.native_crc64 import native_update
+from dwd.base.machine import Fallback
 from dwd.blocks.isal import IsalMath, fragment_math
-from dwd.features.diagnosis.core.machine import Fallback
 from dwd.features.sql.worker import landlock
 from dwd.net.http.http import counts_acknowledged_bytes
 from dwd.runtime.allocator import can_trim

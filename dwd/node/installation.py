@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from dwd.api.admin.context import S3Listener
-from dwd.features.diagnosis.core.machine import Listener
-from dwd.features.diagnosis.installation import Installation
+from dwd.base.machine import Listener
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
 from dwd.node.fallbacks import process_fallbacks
+from dwd.runtime.config.installation import Installation
 from dwd.runtime.config.values import Address
 
 

@@ -36,10 +36,10 @@ SCENE = AlertContext(
 
 def a_round(holding: int) -> Callable[[Draft], Work[object]]:
     found = tuple(Instance(labels=(("node", f"n{n}"),), value=1, explanation="It is silent.") for n in range(holding))
-    judgements = [
+    results = [
         RuleResult(rule=rule, findings=ConditionResult(instances=found * (rule.name == RULE))) for rule in all_rules()
     ]
-    return lambda draft: rounds.run_round(draft, SCENE, judgements)
+    return lambda draft: rounds.run_round(draft, SCENE, results)
 
 
 def main() -> int:
@@ -53,15 +53,15 @@ def main() -> int:
         "1,000 clear": a_round(0),
         "1,000 are resolved": a_round(0),
     }
-    ledger, longest_ms = EngineState(), 0.0
+    stored, longest_ms = EngineState(), 0.0
     print("| step | processor, ms | longest turn, ms | messages |\n| --- | ---: | ---: | ---: |")
     for minute, (name, step) in enumerate(steps.items()):
         marks = [time.thread_time()]
-        draft = Draft(ledger, minute * 60_000)
+        draft = Draft(stored, minute * 60_000)
         marks += [time.thread_time() for _ in step(draft)]
         marks.append(time.thread_time())
         turn_ms = 1000 * max(after - before for before, after in pairwise(marks))
-        ledger, longest_ms = draft.ledger(), max(longest_ms, turn_ms)
+        stored, longest_ms = draft.stored(), max(longest_ms, turn_ms)
         print(f"| {name} | {1000 * (marks[-1] - marks[0]):.1f} | {turn_ms:.1f} | {len(draft.messages)} |")
     return int(longest_ms > TURN_MS_MAX)
 

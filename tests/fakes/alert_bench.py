@@ -49,7 +49,7 @@ class Bench:
         )
         nobody: Any = None
         history = ClusterHistory(self.local, node=NodeId(1), names=lambda: {NodeId(1): "n1"}, calls=nobody, clock=clock)
-        self._evaluator, self._ledger = Evaluator(history, clock), EngineState()
+        self._evaluator, self._stored = Evaluator(history, clock), EngineState()
         finish(self.local.sampler.take())
 
     def report(self, source: Callable[[], Values]) -> None:
@@ -90,7 +90,7 @@ class Bench:
     ) -> None:
         deadline = self.clock.monotonic() + seconds * 1.2 + 2 * RULE[rule].condition.every_seconds + 2 * STEP_SECONDS
         while not holds():
-            assert self.clock.monotonic() < deadline, (rule, self._ledger.alerts)
+            assert self.clock.monotonic() < deadline, (rule, self._stored.alerts)
             if meanwhile is None:
                 self.clock.advance(STEP_SECONDS)
             else:
@@ -98,13 +98,13 @@ class Bench:
             await self._round([rule])
 
     async def _round(self, rules: Iterable[str]) -> None:
-        draft = Draft(self._ledger, self.clock.unix_ms())
-        for judgement in await self._evaluator.evaluate([RULE[name] for name in rules]):
-            finish(states.follow(draft, judgement, self._open([judgement.rule.name])))
-        self._ledger = draft.ledger()
+        draft = Draft(self._stored, self.clock.unix_ms())
+        for result in await self._evaluator.evaluate([RULE[name] for name in rules]):
+            finish(states.follow(draft, result, self._open([result.rule.name])))
+        self._stored = draft.stored()
 
     def _open(self, rules: Iterable[str]) -> list[Alert]:
-        return [alert for alert in self._ledger.alerts.values() if alert.rule in rules]
+        return [alert for alert in self._stored.alerts.values() if alert.rule in rules]
 
 
 def _here(work: Callable[[], T], /) -> asyncio.Future[T]:

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from dwd.base.errors import Unavailable
@@ -125,7 +124,7 @@ class AlertCluster:
         """Does something that belongs to the life of no node."""
         self.loop.call_later(seconds, what, context=Context())
 
-    def scene(self) -> AlertContext:
+    def config(self) -> AlertContext:
         channels = [self.receivers[name].channel for name in sorted(self.receivers)]
         return AlertContext(
             cluster="lab", cluster_id="ab" * 16, rules=TEST_RULES, channels=channels, maintenance=self.maintenance
@@ -143,15 +142,15 @@ class AlertCluster:
         return self.answer(ListEvents(kinds=("alert",))).events
 
     @property
-    def desk(self) -> AlertService:
+    def service(self) -> AlertService:
         """That of a node which follows, as an operator would meet it."""
-        return self.nodes[-1].desk
+        return self.nodes[-1].service
 
-    async def ledger(self) -> EngineState:
-        return await self.desk.store.read()
+    async def stored(self) -> EngineState:
+        return await self.service.store.read()
 
     async def change(self, edit: Callable[[Draft], A]) -> A:
-        return await self.desk.store.change(edit)
+        return await self.service.store.change(edit)
 
 
 class AlertNode:
@@ -161,7 +160,7 @@ class AlertNode:
         self.cluster, self.node = cluster, name
         self.believes_it_leads = False
         self.clock_ahead_ms = 0
-        self.memo: Outage | None = None
+        self.outage_file: Outage | None = None
         self.copy: tuple[RecordRow, ...] | None = None
         """What it knew when it was cut off. None: it is connected."""
 
@@ -178,27 +177,41 @@ class AlertNode:
         cluster, rng = self.cluster, self.cluster.rng
         tasks = Tasks(self.node, lambda _name, error: cluster.failures.append(error))
         store = EngineStore(self, self, self.unix_ms)
+
+        def dispatch() -> None:
+            self.workers.wake(NotificationDispatcher.name)
+
         evaluation = Evaluation(
-            store, self, scene=cluster.scene, leads=lambda: self.believes_it_leads, clock=self, rng=rng
+            store,
+            self,
+            config=cluster.config,
+            on_round=dispatch,
+            leads=lambda: self.believes_it_leads,
+            clock=self,
+            rng=rng,
         )
-        courier = NotificationDispatcher(store, self, tasks, tenure=evaluation.tenure, rng=rng)
-        lookout = QuorumLossNotifier(
+        dispatcher = NotificationDispatcher(store, self, tasks, tenure=evaluation.tenure, on_done=dispatch, rng=rng)
+        quorum_loss = QuorumLossNotifier(
             store,
             self,
             tasks,
             quorum=self,
             why_unwritable=evaluation.why_unwritable,
-            memo=self,
-            scene=cluster.scene,
+            outage_file=self,
+            config=cluster.config,
             clock=self,
             rng=rng,
         )
         self.workers = WorkerRunner(tasks, self, rng)
-        for worker in (evaluation, courier, lookout):
+        for worker in (evaluation, dispatcher, quorum_loss):
             self.workers.add(worker, pace=PACE_FULL)
-        courier.on_done = evaluation.on_round = partial(self.workers.wake, courier.name)
-        self.desk = AlertService(
-            store=store, scene=cluster.scene, unix_ms=self.unix_ms, quorum=self, evaluation=evaluation, lookout=lookout
+        self.service = AlertService(
+            store=store,
+            config=cluster.config,
+            unix_ms=self.unix_ms,
+            quorum=self,
+            evaluation=evaluation,
+            quorum_loss=quorum_loss,
         )
 
     def monotonic(self) -> float:
@@ -248,12 +261,12 @@ class AlertNode:
             return ConditionResult(instances=tuple(Instance(labels=one, value=1, explanation=says) for one in own))
 
         doubt = ConditionResult(doubts=(MissingData(reason="no numbers"),))
-        judgements = [RuleResult(rule=rule, findings=doubt if self.cluster.blind else findings(rule)) for rule in rules]
+        results = [RuleResult(rule=rule, findings=doubt if self.cluster.blind else findings(rule)) for rule in rules]
         await self._moment("after look")
-        return judgements
+        return results
 
     def known(self) -> tuple[Channel, ...]:
-        return tuple(self.cluster.scene().channels)
+        return tuple(self.cluster.config().channels)
 
     async def send(self, channel: str, notification: Notification) -> Outcome:
         receiver = self.cluster.receivers[channel]
@@ -274,7 +287,7 @@ class AlertNode:
         return self.copy is not None or self is next(node for node in self.cluster.nodes if not node.life.over)
 
     async def load(self) -> Outage | None:
-        return self.memo
+        return self.outage_file
 
     async def keep(self, known: Outage | None) -> None:
-        self.memo = known
+        self.outage_file = known

@@ -8,7 +8,7 @@ from dwd.base.work import finish
 from dwd.features.sql.core.pages import Cell, Row, page_of
 from dwd.features.sql.core.ranges import Ranges, time_value
 from dwd.features.sql.core.scans import Scan, decode_scan
-from dwd.features.sql.core.tables import TABLES
+from dwd.features.sql.tables.system_tables import all_tables
 
 
 class MemoryTables:
@@ -18,7 +18,7 @@ class MemoryTables:
         self.pages_given = 0
 
     def pages(self, request: bytes) -> Iterator[bytes]:
-        scan = decode_scan(request, TABLES)
+        scan = decode_scan(request, all_tables())
         self.scans.append(scan)
         rows = [
             row

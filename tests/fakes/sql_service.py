@@ -143,7 +143,7 @@ class Node:
         self.middleware.observers.append(RequestAuditor(self.trail, clock).observe)
         self.usage = Usage(self.control, self.control, clock)
         self.allowances: list[Allowance] = []
-        self.suspicions = InjectionReporter(self.trail, self.control, lambda: self.allowances, clock)
+        self.reporter = InjectionReporter(self.trail, self.control, lambda: self.allowances, clock)
         self.revoked: set[str] = set()
         self.askers: list[Requester] = []
         """Those for whom sources were made."""
@@ -155,7 +155,7 @@ class Node:
             stored=lambda: self.control,
             middleware=self.middleware,
             usage=self.usage,
-            suspicions=self.suspicions,
+            reporter=self.reporter,
             tasks=self.tasks,
             clock=clock,
         )
@@ -164,7 +164,7 @@ class Node:
         self.engine.scripts[text] = Script(**steps)
         return text
 
-    def asker(self, user: str = "ann", address: str = "10.0.0.1") -> Requester:
+    def requester(self, user: str = "ann", address: str = "10.0.0.1") -> Requester:
         async def confirm() -> None:
             if user in self.revoked:
                 raise Unauthenticated("rest.revoked_token", "the token was revoked")
@@ -177,14 +177,14 @@ class Node:
     async def ask(self, text: str = "select 1", user: str = "ann", address: str = "10.0.0.1", **more: Any) -> str:
         """Returns "done", or the code of the error."""
         try:
-            async with self.queries.run(self.asker(user, address), Statement(text=text, **more)) as parts:
+            async with self.queries.run(self.requester(user, address), Statement(text=text, **more)) as parts:
                 assert isinstance([part async for part in parts][-1], Summary)
         except DwError as error:
             return error.code if "sqlstate" in error.fields else "an error without a SQLSTATE"
         return "done"
 
-    async def _sources(self, asker: Requester) -> Sources:
-        self.askers.append(asker)
+    async def _sources(self, requester: Requester) -> Sources:
+        self.askers.append(requester)
         return Sources(catalogue=Catalogue(), files=self.engine, tables=self.engine)
 
 

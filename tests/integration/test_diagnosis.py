@@ -15,7 +15,7 @@ import pytest
 from dwctl.dev.cluster import status_of
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
-from dwd.features.diagnosis.core.doctor import CHECKS
+from tests.fakes.doctor import CHECKS
 from tests.fakes.secrets import planted_secrets
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, running, until

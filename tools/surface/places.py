@@ -35,7 +35,7 @@ class Place(Enum):
     STANDARD_METRICS = ("dwd.runtime.process_metrics:_standard_metrics",)
     FIRST_SCRAPE = ("dwd.observability.export:render_metrics",)
     ALERTS = ("dwd.features.alerting.rules.table:all_rules", "dwd.alerting.rules.table:RULES")
-    SQL_TABLES = ("dwd.sql.core.tables:TABLES",)
+    SQL_TABLES = ("dwd.features.sql.tables.system_tables:all_tables", "dwd.sql.core.tables:TABLES")
 
     def get(self) -> Any:
         """Returns what is defined there, or None in a release that lacks it."""

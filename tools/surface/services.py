@@ -28,7 +28,8 @@ def lines(sources: Sources) -> Iterator[str]:
     yield from (f"s3 {one.value}" for one in Place.S3_OPERATIONS.get() if not one.value.endswith("Setting"))
     rules = Place.ALERTS.get() or ()
     yield from (f"alert {rule.name}" for rule in (rules() if callable(rules) else rules))
-    for table in Place.SQL_TABLES.get() or ():
+    tables = Place.SQL_TABLES.get() or ()
+    for table in tables() if callable(tables) else tables:
         yield from (f"sql {table.name}.{column.name}" for column in table.columns)
 
 

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from dwd.api.admin.points import CLUSTER_STATUS, EXPLAINERS
-from dwd.api.plugins.access import (
-    ADMIN,
-    OPERATE,
-    READ,
-    STATUS,
-    STATUS_OR_NODE,
-)
-from dwd.api.plugins.feature import Feature, Service
+from dwd.api.plugins.access import ADMIN, OPERATE, READ, STATUS, STATUS_OR_NODE
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.runtime.pacing import PACE_FULL
 
 FEATURE = Feature(
     name="alerting",
@@ -55,7 +51,17 @@ FEATURE = Feature(
             },
         ),
     ),
+    workers=(
+        # Any channel starts it, which loads the vendors' code. When an alert fires, the disk may no longer be readable.
+        WorkerSpec(
+            "alerting.heartbeat",
+            "dwd.features.alerting.channels.heartbeat:workers",
+            when=has_records("alert.channel"),
+            pace=PACE_FULL,
+        ),
+    ),
     extensions=(
+        DOCTOR_CHECKS.add("dwd.features.alerting.doctor:CHECKS"),
         ALERT_RULES.add("dwd.features.alerting.rules.table:BUILT_IN"),
         CLUSTER_STATUS.add("dwd.features.alerting.api.queries:add_status"),
         EXPLAINERS.add("dwd.features.alerting.why:FINDERS"),

@@ -11,4 +11,4 @@ if TYPE_CHECKING:
     from dwd.features.alerting.core.rule import Rule
 
 ALERT_RULES: ExtensionPoint[Mapping[str, tuple[Rule, ...]]] = ExtensionPoint()
-"""The keys are the headings of docs/alerts.md."""
+"""The keys are the headings of docs/alerts.md. Features may share a heading."""

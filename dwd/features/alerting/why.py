@@ -19,28 +19,30 @@ from dwd.features.context import FeatureContext
 
 async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
     """`name` is an id like a17, or a rule that has an open alert."""
-    look = await alert_service(context).look()
+    snapshot = await alert_service(context).snapshot()
     try:
-        return explained(look, await alert_service(context).find(look, name))
+        return explained(snapshot, await alert_service(context).find(snapshot, name))
     except (InvalidArgument, NotFound):
         return None
 
 
-def explained(look: AlertSnapshot, alert: Alert) -> Explanation:
+def explained(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
     by = alert.resolved_by if alert.state is State.RESOLVED else alert.acknowledged_by
-    standing = f"{alert.severity.name.lower()}, {alert.state}{by and ' by '}{by}"
+    status = f"{alert.severity.name.lower()}, {alert.state}{by and ' by '}{by}"
     own = (subjects.alert(alert.name),) if alert.number else ()
     return Explanation(
         id=alert.name or alert.rule,
         what="alert",
-        standing=f"{standing}: {events.summary(alert, look.scene.rules)}",
-        reasons=() if alert.state is State.RESOLVED else (*_of_condition(look, alert), *_of_people(look, alert)),
+        standing=f"{status}: {events.summary(alert, snapshot.config.rules)}",
+        reasons=()
+        if alert.state is State.RESOLVED
+        else (*_of_condition(snapshot, alert), *_of_people(snapshot, alert)),
         subjects=(*own, *events.subjects_of(alert)),
     )
 
 
-def _of_condition(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
-    rule = in_force(look.scene.rules, look.ledger.tunings).get(alert.rule)
+def _of_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+    rule = in_force(snapshot.config.rules, snapshot.stored.tunings).get(alert.rule)
     if rule is None:
         yield Reason(about="its end", waits_for="the leader of control, because its rule is disabled")
     elif alert.clear_steady_ms is not None:
@@ -52,18 +54,18 @@ def _of_condition(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
         yield Reason(about="its end", waits_for=what, next=rule.command_of(alert.labels))
 
 
-def _of_people(look: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+def _of_people(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     if not alert.number:
         return
-    incident = look.incident_of(alert)
-    for one in look.ledger.deliveries.values():
+    incident = snapshot.incident_of(alert)
+    for one in snapshot.stored.deliveries.values():
         if incident is not None and one.dedup_key == incident.dedup_key and one.error:
             refused = one.dead and not one.due_steady_ms
             what = f"{'an operator, for it was given up' if refused else 'another attempt'}: {one.error}"
             yield Reason(about=f"its delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
     if alert.state is not State.FIRING:
         return
-    if muted := look.muting.reason(alert):
+    if muted := snapshot.muting.reason(alert):
         after = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
         yield Reason(about="its notification", waits_for=f"the end of {muted}", next=after)
     elif incident is None:

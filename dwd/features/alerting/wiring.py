@@ -1,12 +1,11 @@
-"""Builds the engine of alerts on this node, and sets its workers to work."""
+"""Builds this node's alerting engine, and starts its workers."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.alerting.channels.heartbeat import HeartbeatWorker
-from dwd.features.alerting.channels.sender import ChannelSender
+from dwd.features.alerting.channels.lazy_sender import ChannelSender
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.engine import gauges
 from dwd.features.alerting.engine.core.incidents import AlertContext
@@ -19,7 +18,7 @@ from dwd.features.alerting.engine.service import AlertService
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.alerting.evaluator import Evaluator
 from dwd.features.alerting.rules.table import RuleSource
-from dwd.features.alerting.signals.wiring import watching_state
+from dwd.features.alerting.signals.watch import StateWatch
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.wiring import cluster_history
 from dwd.meta.core.control.records.table import TOGETHER_VERSION
@@ -28,20 +27,27 @@ from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.config.sections import Raft
 from dwd.runtime.pacing import PACE_FULL
 
+WAITING_JOBS = ("bucket.mirror", "authority.rotate")
+"""A mirror waits for changes, and a rotation gives operators days to renew their certificates."""
+
 
 def start(context: FeatureContext) -> None:
     alert_service(context)
-    context.stack.enter_context(watching_state(context))
+    watch = StateWatch(context, waiting_jobs=WAITING_JOBS)
+    context.workers.add(watch)
+    wake = partial(context.workers.wake, watch.name)
+    context.stack.callback(context.meta.view.watch(wake, frozenset({Part.TOPOLOGY})))
+    context.stack.enter_context(watch.exported())
 
 
 @per_node
 def alert_service(context: FeatureContext) -> AlertService:
-    meta, host, clock, rng = context.meta, context.host, context.clock, context.rng
+    meta, host, clock, rng, workers = context.meta, context.host, context.clock, context.rng, context.workers
     cluster_id, rules = context.cluster, {rule.name: rule for rule in context.get(RuleSource).rules()}
-    kept = ChannelStore(meta=meta, clock=clock, ring=context.keyring())
-    channels, store = ChannelSender(kept, clock), EngineStore(meta, clock, host.unix_ms)
+    channels = ChannelSender(ChannelStore(meta=meta, clock=clock, ring=context.keyring()), clock)
+    store = EngineStore(meta, clock, host.unix_ms)
 
-    def scene() -> AlertContext:
+    def config() -> AlertContext:
         topology = meta.view.topology()
         return AlertContext(
             cluster=topology.cluster.name if topology.cluster else cluster_id,
@@ -57,26 +63,33 @@ def alert_service(context: FeatureContext) -> AlertService:
     raft, clocks = context.get(Raft), GrpcClocks(context.channels, clock)
     election_seconds = raft.election_ticks * raft.tick_ms / 1000
     quorum = ControlQuorum(context.node, host, meta, clocks, clock, election_seconds=election_seconds)
-    memo = OutageFile(context.files, context.paths.outage)
+    outage_file = OutageFile(context.files, context.paths.outage)
+    dispatch = partial(workers.wake, NotificationDispatcher.name)
     evaluation = Evaluation(
-        store, Evaluator(cluster_history(context), clock), scene=scene, leads=leads, clock=clock, rng=rng
+        store,
+        Evaluator(cluster_history(context), clock),
+        config=config,
+        leads=leads,
+        on_round=dispatch,
+        clock=clock,
+        rng=rng,
     )
-    courier = NotificationDispatcher(store, channels, context.tasks, tenure=evaluation.tenure, rng=rng)
-    lookout = QuorumLossNotifier(
+    dispatcher = NotificationDispatcher(
+        store, channels, context.tasks, tenure=evaluation.tenure, on_done=dispatch, rng=rng
+    )
+    quorum_loss = QuorumLossNotifier(
         store,
         channels,
         context.tasks,
         quorum=quorum,
         why_unwritable=evaluation.why_unwritable,
-        memo=memo,
-        scene=scene,
+        outage_file=outage_file,
+        config=config,
         clock=clock,
         rng=rng,
     )
-    workers = context.workers
-    for worker in (evaluation, courier, lookout, HeartbeatWorker(kept, clock, evaluation.is_watching)):
+    for worker in (evaluation, dispatcher, quorum_loss):
         workers.add(worker, pace=PACE_FULL)
-    courier.on_done = evaluation.on_round = partial(workers.wake, courier.name)
 
     def begin_if_due() -> None:
         if leads() and evaluation.tenure() is None:
@@ -86,5 +99,5 @@ def alert_service(context: FeatureContext) -> AlertService:
     context.stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
     context.stack.enter_context(gauges.exported(lambda: store.last if evaluation.tenure() else None, channels))
     return AlertService(
-        store=store, scene=scene, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, lookout=lookout
+        store=store, config=config, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, quorum_loss=quorum_loss
     )

@@ -16,6 +16,8 @@ from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.audit.recording.hook.levels import OBJECTS
 from dwd.features.audit.recording.quota import QUOTA
 from dwd.features.audit.retention.settings import SETTINGS
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.features.sql.points import SQL_TABLES
 
 FEATURE = Feature(
     name="audit",
@@ -52,6 +54,8 @@ FEATURE = Feature(
     settings=(OBJECTS, QUOTA, *SETTINGS),
     admin_only=("audit.", "siem."),
     extensions=(
+        SQL_TABLES.add("dwd.features.audit.sql_table:TABLE"),
+        DOCTOR_CHECKS.add("dwd.features.audit.doctor:CHECKS"),
         NODE_STATUS.add("dwd.features.audit.wiring:add_status"),
         SETTINGS_CHECKS.add("dwd.features.audit.retention.wiring:check_retention"),
         SYSTEM_BUCKETS.add("dwd.features.audit.retention.archive:is_audit_archive"),

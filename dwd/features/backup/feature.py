@@ -15,6 +15,7 @@ from dwd.api.plugins.access import (
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.runtime import portable
 from dwd.runtime.pacing import PACE_FULL
 
@@ -77,6 +78,7 @@ FEATURE = Feature(
         WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", when=_is_ordered),
     ),
     extensions=(
+        DOCTOR_CHECKS.add("dwd.features.backup.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status"),
         REMOTE_CHECKS.add("dwd.features.backup.wiring:check_remote"),
         KEY_WARNINGS.add("dwd.features.backup.wiring:backup_warning"),

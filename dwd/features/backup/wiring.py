@@ -32,7 +32,6 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.schedules import Scheduler
 from dwd.features.backup.take_over import TakeOverKind
 from dwd.features.context import FeatureContext, per_node
-from dwd.features.diagnosis.installation import Installation
 from dwd.meta.jobs.kinds import JobKind
 from dwd.meta.jobs.runner import JobRunner
 from dwd.net.keys.node_encryption import decrypt_box
@@ -40,6 +39,7 @@ from dwd.net.pki.identity import Identity
 from dwd.objects.buckets import require_restored
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime import portable
+from dwd.runtime.config.installation import Installation
 from dwd.runtime.observability.health import Check
 from dwd.runtime.worker import Worker
 

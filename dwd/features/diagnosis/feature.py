@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    RUNNING,
-    STATUS,
-    Access,
-)
+from dwd.api.plugins.access import RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 
 FEATURE = Feature(
     name="diagnosis",
-    needs=("alerting", "backup", "upgrade"),
+    needs=("alerting",),
     services=(
         Service(
             name="Diagnosis",

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
+from dwd.base.machine import Fallback
 from dwd.base.units import KIB
-from dwd.features.diagnosis.core.machine import Fallback
 from dwd.runtime import libc, portable
 
 PROBE_BYTES = 4 * KIB

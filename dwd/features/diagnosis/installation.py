@@ -1,57 +1,52 @@
-"""How this node is installed, and the examination of its directories and certificates."""
+"""Examines this node's process, directories and certificates."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError
+from dwd.base.machine import Listener
 from dwd.base.user_files import read_keys
+from dwd.features.context import FeatureContext, per_node
 from dwd.features.diagnosis import benchmarks, system
-from dwd.features.diagnosis.core.machine import Disk, Listener, Machine
+from dwd.features.diagnosis.core.machine import Disk, Machine
 from dwd.features.diagnosis.file_system import disk_fallbacks
 from dwd.features.diagnosis.probes import Probes
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import life_of
+from dwd.runtime.config.installation import Installation
 from dwd.runtime.system_errors import Meaning, meaning
 
 LOOK_SECONDS = 3.0
 SYNC_SAMPLES = 5
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Installation:
-    """What the settings of this node say, as far as diagnosis needs it."""
+@dataclass(frozen=True, slots=True)
+class Examiner:
+    """Examines the machine of one node."""
 
-    name: str
-    data: Path
-    devices: tuple[Path, ...]
-    listeners: tuple[Listener, ...]
-    loopback: bool
-    descriptors_needed: int
-    gateway_workers: int
-    fallbacks: Callable[[], tuple[str, ...]] = tuple
-    """Returns the fallbacks of this process. It may block."""
+    installation: Installation
     probes: Probes = field(default_factory=Probes)
 
     async def examine(self, clock: Clock) -> Machine:
         """Looks at everything at once, for LOOK_SECONDS at most. A disk that fails is told as such. Raises DwError."""
+        own = self.installation
         process, fallbacks, listeners, disks = await asyncio.gather(
             self.probes.run("process", system.process, seconds=LOOK_SECONDS),
             self._fallbacks(),
-            asyncio.gather(*map(self._listener, self.listeners)),
-            asyncio.gather(*(self._disk(path, clock) for path in (self.data, *self.devices))),
+            asyncio.gather(*map(self._listener, own.listeners)),
+            asyncio.gather(*(self._disk(path, clock) for path in (own.data, *own.devices))),
         )
         return Machine(
-            node=self.name,
+            node=own.name,
             process=process,
-            descriptors_needed=self.descriptors_needed,
-            gateway_workers=self.gateway_workers,
-            loopback=self.loopback,
+            descriptors_needed=own.descriptors_needed,
+            gateway_workers=own.gateway_workers,
+            loopback=own.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),
             fallbacks=fallbacks,
@@ -59,7 +54,7 @@ class Installation:
 
     async def _fallbacks(self) -> tuple[str, ...]:
         try:
-            return await self.probes.run("fallbacks", self.fallbacks, seconds=LOOK_SECONDS)
+            return await self.probes.run("fallbacks", self.installation.fallbacks, seconds=LOOK_SECONDS)
         except DwError:  # a process that is short of descriptors must still be able to say so
             return ()
 
@@ -82,6 +77,11 @@ class Installation:
         except DwError:  # the listener keeps the certificate that it has, and logs why
             return listener
         return replace(listener, begins_unix_ms=life.begins_unix_ms, ends_unix_ms=life.ends_unix_ms)
+
+
+@per_node
+def examiner(context: FeatureContext) -> Examiner:
+    return Examiner(context.get(Installation))
 
 
 def _looked_at(path: Path, clock: Clock) -> Disk:

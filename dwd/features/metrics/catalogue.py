@@ -1,8 +1,14 @@
-"""Holds queries against what is declared: which metrics there are, and how each can be read."""
+"""Says which metrics there are, and how each can be read.
+
+A process declares only the metrics of the modules that it has loaded, but other nodes and earlier runs record more.
+So `make docs` writes all declarations to catalogue.jsonl, and they are known without their modules.
+"""
 
 from __future__ import annotations
 
+import json
 from difflib import get_close_matches
+from pathlib import Path
 
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.observability import metrics
@@ -14,11 +20,29 @@ ADDED_LABELS = ("gateway_worker", "overflow")
 """Series may have these labels without their being declared."""
 
 
+def _parse(line: str) -> metrics.Instrument:
+    name, its_kind, unit, labels, description, bounds = json.loads(line)
+    meaning = metrics.Declaration(name=name, description=description, unit=unit, labels=tuple(labels), needed_by=None)
+    if its_kind == "histogram":
+        return metrics.Histogram(meaning, bounds)
+    return metrics.Counter(meaning) if its_kind == "counter" else metrics.Gauge(meaning)
+
+
+FILE = Path(__file__).with_suffix(".jsonl")
+_SHIPPED = {one.name: one for one in map(_parse, FILE.read_text(encoding="utf-8").splitlines())}
+
+
+def instruments() -> dict[str, metrics.Instrument]:
+    """Returns all metrics, sorted by name. Those that this process has not declared hold no values."""
+    return dict(sorted((_SHIPPED | {one.name: one for one in metrics.instruments()}).items()))
+
+
 def declared(name: str) -> metrics.Instrument:
     """Finds a metric by its name, with or without `dwd.` in front, or by its name in Prometheus. Raises NotFound."""
-    if found := metrics.named(name) or metrics.named(PREFIX + name):
-        return found
-    by_name = {one.name: one for one in metrics.instruments()}
+    for full_name in (name, PREFIX + name):
+        if found := metrics.named(full_name) or _SHIPPED.get(full_name):
+            return found
+    by_name = instruments()
     if found := next((one for one in by_name.values() if prometheus_name(one) == name), None):
         return found
     close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)

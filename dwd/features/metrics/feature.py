@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    STATUS,
-    Access,
-)
+from dwd.api.plugins.access import STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
+from dwd.features.sql.points import SQL_TABLES
 
 FEATURE = Feature(
     name="metrics",
@@ -23,4 +21,5 @@ FEATURE = Feature(
             },
         ),
     ),
+    extensions=(SQL_TABLES.add("dwd.features.metrics.sql_table:TABLE"),),
 )

@@ -123,18 +123,18 @@ class LocalHistory:
         await self._record(last=True)
 
     async def tell(
-        self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
+        self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
         if len(queries) * span.points > WINDOWS_MAX:
             raise too_large(queries[0])
         async with range_slot(self._ranges, span, deadline - self._clock.monotonic()):
-            return await self._evaluate(node, queries, span, asker_unix_ms, deadline)
+            return await self._evaluate(node, queries, span, caller_unix_ms, deadline)
 
     async def _evaluate(
-        self, node: str, queries: Sequence[Query], span: Span, asker_unix_ms: int, deadline: float
+        self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
-        ends = self._ends(span, asker_unix_ms)
+        ends = self._ends(span, caller_unix_ms)
 
         def begun() -> list[Evaluation]:
             made = partial(Evaluation, node=node, held=Held())
@@ -195,10 +195,10 @@ class LocalHistory:
             _log.info("the history of metrics is kept on disk again")
         self._failure, self._writing_since = "" if error is None else str(error), None
 
-    def _ends(self, span: Span, asker_unix_ms: int) -> list[int]:
+    def _ends(self, span: Span, caller_unix_ms: int) -> list[int]:
         """Returns when each window ends on this node's timeline."""
         now = self._timeline.now()
-        skew = now - asker_unix_ms / 1000
+        skew = now - caller_unix_ms / 1000
         last = span.end_unix_ms / 1000 + (skew if abs(skew) >= SKEW_SECONDS_MIN else 0) if span.end_unix_ms else now
         end = int(last) // STEP * STEP
         if 0 < end - self._recent.end <= STEP:  # that sample is about to be taken

@@ -24,7 +24,7 @@ _OVER_WINDOW = {
 
 
 def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (), window: str = "") -> str:
-    """Returns the expression. Raises NotFound when this process has not declared the metric.
+    """Returns the expression. Raises NotFound for an unknown metric.
 
     `where` and `by` add to those of the query. `window` stands in where the query has none.
     """

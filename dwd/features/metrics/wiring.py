@@ -1,4 +1,4 @@
-"""The history of this node's metrics: its file, its thread, its worker, and the way to the histories of the others."""
+"""Records the history of this node's metrics, and connects it to the histories of the other nodes."""
 
 from __future__ import annotations
 

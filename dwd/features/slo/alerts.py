@@ -1,4 +1,4 @@
-"""Rules about error budgets, and about the alerts themselves.
+"""Rules about error budgets.
 
 Source: the burn rates and their pairs of windows are those of "The Site Reliability Workbook", chapter 5.
 """
@@ -99,23 +99,6 @@ RULES = (
         mitigation="Make only changes that add reliability, and tell those to whom the promise was made.",
         runbook=_RUNBOOK,
         inhibits=_of_the_objective("ErrorBudgetLow"),
-    ),
-    Rule(
-        name="AlertDeliveryFailed",
-        condition=Threshold(
-            level("dwd.alerting.dead_letters", "channel", of_leader=True), says="Messages given up: {value}"
-        ),
-        severity=Severity.CRITICAL,
-        for_seconds=0,
-        clear_seconds=0,
-        summary="Alerts do not reach the channel {channel}",
-        meaning="The channel refused a message, or did not take it however often it was tried.",
-        impact="Whoever relies on that channel has missed an alert.",
-        diagnosis="Read what the channel answered.",
-        command="dwctl alert outbox list --channel {channel}",
-        mitigation="Mend the channel's key or address. Then retry the deliveries, or drop them.",
-        runbook="docs/how-to/send-alerts-to-a-pager.md",
-        group_by=("channel",),
     ),
 )
 SECTIONS = {"Objectives and alerts": RULES}

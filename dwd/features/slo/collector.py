@@ -44,7 +44,7 @@ class Sampler(Protocol):
 
 
 class Collector:
-    """Worker "slo.count". `sealed` is called whenever the spool has got a batch."""
+    """Worker "slo.count". `on_sealed` is called whenever the spool has got a batch."""
 
     name = "slo.count"
     idle_seconds = TICK_SECONDS
@@ -59,6 +59,7 @@ class Collector:
         sample: Sampler,
         maintenance: Callable[[], Iterable[Exclusion]],
         meter: SloMeter | None = None,
+        on_sealed: Callable[[], None] = lambda: None,
     ) -> None:
         self._node, self._view, self._clock, self._spool = node, meta.view, clock, spool
         self._catalogue, self._sample, self._maintenance = Catalogue(meta, clock), sample, maintenance
@@ -66,7 +67,7 @@ class Collector:
         self._ticked_at = clock.monotonic()
         self._sealed_at = -math.inf
         self.meter = meter or SloMeter()
-        self.sealed: Callable[[], None] = lambda: None
+        self._on_sealed = on_sealed
 
     async def work(self) -> Progress:
         if (topology := self._view.topology_or_none()) is None:
@@ -76,7 +77,7 @@ class Collector:
         if self._batch and self._is_due(len(topology.nodes)):
             await self._spool.seal(self._batch.cells())
             self._batch, self._sealed_at = Batch(), self._clock.monotonic()
-            self.sealed()
+            self._on_sealed()
             await self._spool.trim()
         elif news:
             await self._spool.save(self._batch.cells())

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    OPERATE,
-    READ,
-    STATUS,
-)
-from dwd.api.plugins.feature import Feature, Service
+from dwd.api.plugins.access import OPERATE, READ, STATUS
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
+from dwd.base.ids import CONTROL_GROUP
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK, TIME_ZONE
+from dwd.features.sql.points import SQL_TABLES
 
 FEATURE = Feature(
     name="slo",
@@ -31,8 +29,14 @@ FEATURE = Feature(
             },
         ),
     ),
+    workers=(
+        WorkerSpec(
+            "slo.report", "dwd.features.slo.months:workers", when=lambda context: context.meta.leads(CONTROL_GROUP)
+        ),
+    ),
     settings=(HOLD_RISKY_WORK, TIME_ZONE),
     extensions=(
+        SQL_TABLES.add("dwd.features.slo.sql_table:TABLE"),
         CONSOLE_PAGES.add("dwd.features.slo.pages:PAGES"),
         ALERT_RULES.add("dwd.features.slo.alerts:SECTIONS"),
     ),

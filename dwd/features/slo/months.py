@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.reports.html_form import as_html
-from dwd.base.reports.markdown_form import as_markdown
 from dwd.base.slo.objectives import Objective
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.features.slo.collector import QUIET_SECONDS
 from dwd.features.slo.core.periods import Period, calendar_month, month_at, month_named, shifted
-from dwd.features.slo.core.report import NO_DATA, Report, sheet_of, verdict_of
+from dwd.features.slo.core.report import NO_DATA, Report, verdict_of
 from dwd.features.slo.reader import SloReader
 from dwd.meta import events
 from dwd.meta.client import MetaClient
@@ -25,6 +25,7 @@ from dwd.meta.core.control.records.commands import ABSENT, ListRecords
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
 from dwd.meta.records import Records
+from dwd.runtime import lazy
 from dwd.runtime.worker import Progress
 
 REPORTS_KEPT = 60
@@ -75,15 +76,15 @@ class MonthlyReports:
         return calendar_month(month, self._reader.zone, start=before.period.end if before else None)
 
     async def made(self, objectives: Sequence[Objective], period: Period) -> Report:
-        ledger, cluster = self._reader, self._meta.view.topology().cluster
+        reader, cluster = self._reader, self._meta.view.topology().cluster
         return Report(
             cluster=cluster.name if cluster else "",
             period=period,
-            made=ledger.now,
+            made=reader.now,
             explanations=tuple(
-                [await ledger.explain(one, period) for one in await ledger.standings(objectives, period)]
+                [await reader.explain(one, period) for one in await reader.standings(objectives, period)]
             ),
-            maintenance=ledger.maintenance(period),
+            maintenance=reader.maintenance(period),
         )
 
 
@@ -141,12 +142,9 @@ class ReportWorker:
         return replace(made, edition=old.edition + (not same), sent=old.sent and same)
 
 
-def rendered(report: Report, form: str) -> bytes:
-    """Returns the report as a file. It takes a while, so call it off the event loop. Raises InvalidArgument."""
-    if form == "pdf":
-        from dwd.base.reports.pdf_form import as_pdf  # noqa: PLC0415 - an idle daemon does not load reportlab
+def workers(context: FeatureContext) -> tuple[ReportWorker]:
+    async def send(report: Report) -> None:
+        message = await (await lazy.load("dwd.features.slo.rendering:message_of"))(report)
+        _ = await alert_service(context).send(message.dedup_key, message)
 
-        return as_pdf(sheet_of(report))
-    if form not in {"markdown", "html"}:
-        raise InvalidArgument("slo.format", f"there is no format {form[:16]!r}", hint="say markdown, html or pdf")
-    return (as_html if form == "html" else as_markdown)(sheet_of(report))
+    return (ReportWorker(meta=context.meta, clock=context.clock, send=send),)

@@ -26,6 +26,7 @@ from dwd.base.units import MIB
 from dwd.meta.core.control.slo_counters.commands import AddTallies, TallyCell
 from dwd.runtime.files import Files
 from dwd.runtime.observability.metrics import Audience, counter
+from dwd.runtime.spool import SpoolDirectory
 
 SPOOL_BYTES_MAX = 4 * MIB
 """Beyond it the oldest batches are dropped."""
@@ -60,7 +61,7 @@ class Spool:
     """A disk that fails stops nothing: the batches then live in memory alone."""
 
     def __init__(self, files: Files, directory: Path, stream: str) -> None:
-        self._files, self._directory, self._stream = files, directory, stream
+        self._directory, self._stream = SpoolDirectory(files, directory), stream
         self._sealed = deque[_Sealed]()
         self._bytes = 0
         self._sequence = 1
@@ -109,7 +110,7 @@ class Spool:
         if dropped:
             _DROPPED.add(reason=dropped)
         with suppress(DwError, OSError):
-            await asyncio.to_thread(self._files.remove, self._directory / gone.name)
+            await asyncio.to_thread(self._directory.remove, gone.name)
 
     def _batch(self, cells: tuple[TallyCell, ...]) -> AddTallies:
         return AddTallies(stream=self._stream, sequence=self._sequence, cells=cells)
@@ -118,9 +119,7 @@ class Spool:
         content = to_json(Spooled(batch=batch))
         with self._writing:
             try:
-                if not self._files.exists(self._directory):
-                    self._files.make_directory(self._directory)
-                self._files.write_durably(self._directory / _name_of(batch), content)
+                self._directory.write(_name_of(batch), content)
             except (DwError, OSError) as error:
                 if not self._failing:
                     _log.warning("SLO counts are kept in memory only", error=str(error))
@@ -132,25 +131,16 @@ class Spool:
     def _read_all(self) -> list[_Sealed]:
         found = []
         try:
-            for name in self._files.list(self._directory) if self._files.exists(self._directory) else ():
-                if (one := self._read(name)) is not None:
-                    found.append(one)
-                else:
-                    self._files.remove(self._directory / name)
+            for name in self._directory.recover(_FILE):
+                content = self._directory.read(name[0])
+                try:
+                    found.append(_sealed(from_json(Spooled, content).batch, content))
+                except Corrupt:
+                    _DROPPED.add(reason="damaged")
+                    self._directory.remove(name[0])
         except (DwError, OSError) as error:
             _log.warning("SLO counts of the last run cannot be read", error=str(error))
         return found
-
-    def _read(self, name: str) -> _Sealed | None:
-        """Returns None for a damaged file, and for the temporary file of a write that was cut off."""
-        if _FILE.fullmatch(name) is None:
-            return None
-        content = self._files.read(self._directory / name)
-        try:
-            return _sealed(from_json(Spooled, content).batch, content)
-        except Corrupt:
-            _DROPPED.add(reason="damaged")
-            return None
 
 
 def _name_of(batch: AddTallies) -> str:

@@ -1,4 +1,4 @@
-"""SLOs on one node: the meter of its requests, the workers behind it, and what waits for a budget."""
+"""Starts counting this node's requests against SLOs, and holds risky work while a budget is low."""
 
 from __future__ import annotations
 
@@ -7,14 +7,10 @@ from functools import partial
 from dwd.api.s3.server import S3Server
 from dwd.base.ids import CONTROL_GROUP
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.features.alerting.engine.service import AlertService
-from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
-from dwd.features.slo.alert_bridge import exclusions, message_of
+from dwd.features.slo.alert_bridge import exclusions
 from dwd.features.slo.collector import Collector, Sender
-from dwd.features.slo.core.report import Report
-from dwd.features.slo.months import ReportWorker
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
 from dwd.features.slo.watch import BudgetWatch
@@ -35,25 +31,19 @@ async def start(context: FeatureContext) -> None:
         meter=context.get(S3Server).meter,
         sample=Samplers(meta=meta, host=host, clock=clock, blocks=walker.counting, lag=lag, uncounted=walker.uncounted),
         maintenance=lambda: exclusions(meta.view).values(),
+        on_sealed=partial(workers.wake, Sender.name),
     )
-    collector.sealed = partial(workers.wake, Sender.name)
     collector.begin()
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
         meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, context)
     )
-    closer = ReportWorker(meta=meta, clock=clock, send=partial(_send, alert_service(context)))
     context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
     context.stack.push_async_callback(collector.close)
     context.stack.enter_context(watch.exported(spool))
-    for worker in (sender, collector, watch, closer):
+    for worker in (sender, collector, watch):
         workers.add(worker)
         context.stack.push_async_callback(workers.remove, worker.name)
-
-
-async def _send(alerts: AlertService, report: Report) -> None:
-    message = await message_of(report)
-    _ = await alerts.send(message.dedup_key, message)
 
 
 def _hold_moves(context: FeatureContext, low: bool) -> None:

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from dwd.api.plugins.access import (
-    EVERYBODY,
-    OPERATE,
-    READ,
-    READ_OR_NODE,
-    Access,
-)
-from dwd.api.plugins.feature import Feature, Service
+from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import LISTENERS, REST_ENDPOINTS
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.service.settings import SETTINGS
+from dwd.features.sql.startup import BUILT
 from dwd.net.middleware.request import Effect
 
 FEATURE = Feature(
     name="sql",
-    needs=("audit", "compliance", "intrusion", "metrics", "slo"),
-    start="dwd.features.sql.wiring:start",
+    needs=("audit", "compliance", "intrusion"),
+    start="dwd.features.sql.startup:start",
     services=(
         Service(
             name="Sql",
@@ -37,6 +32,10 @@ FEATURE = Feature(
             build="dwd.features.sql.wiring:views_servicer",
             access={"CreateView": OPERATE, "ListViews": READ, "GetView": READ, "DropView": OPERATE},
         ),
+    ),
+    workers=tuple(
+        WorkerSpec(name, "dwd.features.sql.wiring:workers", when=lambda context: BUILT in context.components)
+        for name in ("sql.usage", "sql.watch")
     ),
     settings=SETTINGS,
     admin_only=("sql.sandbox", "sql.watch"),

@@ -49,13 +49,13 @@ class Requester:
 class Queries(Protocol):
     """What doors call."""
 
-    def run(self, asker: Requester, statement: Statement) -> Answer:
+    def run(self, requester: Requester, statement: Statement) -> Answer:
         """Runs a statement within the limits, and records it. Raises a DwError with a SQLSTATE, also after rows."""
         ...
 
 
 class Files(Protocol):
-    """The objects that one query reads, with its asker's rights."""
+    """The objects that one query reads, with its caller's rights."""
 
     async def find(self, pattern: str) -> tuple[File, ...]:
         """Returns the objects that match. Raises NotFound if none does, and PermissionDenied."""
@@ -67,7 +67,7 @@ class Files(Protocol):
 
 
 class Tables(Protocol):
-    """The system tables that one query reads, with its asker's rights."""
+    """The system tables that one query reads, with its caller's rights."""
 
     def scan(self, request: bytes) -> AsyncIterator[bytes]:
         """Returns pages of rows. The engine passes the request and the pages on unread."""

@@ -1,9 +1,8 @@
-"""Builds the SQL of this node. It starts no process before the first query."""
+"""Builds this node's query service at first use. It starts no process before the first query."""
 
 from __future__ import annotations
 
 import asyncio
-import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -14,7 +13,7 @@ from dwd.api.admin.scopes import covers, scope_of_caller
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.s3.server import S3Server
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, NotFound
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.intrusion.wiring import intrusion_worker
@@ -27,14 +26,15 @@ from dwd.features.sql.files.query_files import QueryFiles
 from dwd.features.sql.files.range_cache import RangeCache
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.files.views import Views
+from dwd.features.sql.points import SQL_TABLES
 from dwd.features.sql.ports import Requester, Sources
 from dwd.features.sql.rest.endpoints import sql_endpoints
 from dwd.features.sql.rest.pages import Pages
 from dwd.features.sql.service.injection_reporter import InjectionReporter
 from dwd.features.sql.service.queries import QueryService
 from dwd.features.sql.service.settings import CACHE
-from dwd.features.sql.service.telemetry import OPEN
 from dwd.features.sql.service.usage import Usage
+from dwd.features.sql.startup import BUILT
 from dwd.features.sql.tables.system_tables import SystemTables
 from dwd.runtime.tasks import Tasks
 
@@ -43,16 +43,16 @@ LAST_SAVE_SECONDS = 1.0
 _log = structlog.get_logger("dwd.sql")
 
 
-async def start(context: FeatureContext) -> None:
-    await asyncio.to_thread(shutil.rmtree, context.paths.sql, ignore_errors=True)  # spills that a crash has left
-    query_service(context)
+def workers(context: FeatureContext) -> tuple[Usage, InjectionReporter]:
+    return context.get(Usage), context.get(InjectionReporter)
 
 
 def sql_servicer(context: FeatureContext) -> SqlServicer:
     return SqlServicer(context, query_service(context))
 
 
-def views_servicer(context: FeatureContext) -> SqlViewsServicer:
+async def views_servicer(context: FeatureContext) -> SqlViewsServicer:
+    _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
     return SqlViewsServicer(context, query_service(context))
 
 
@@ -67,26 +67,27 @@ def query_service(context: FeatureContext) -> QueryService:
     access = ObjectAccess(
         objects=context.objects, middleware=context.middleware, clock=clock, keep_rate=context.get(S3Server).keep_rate
     )
-    yielding, views = ReadThrottle(context.middleware, clock), Views(meta, context.regions.objects, clock)
+    throttle, views = ReadThrottle(context.middleware, clock), Views(meta, context.regions.objects, clock)
     recent = RangeCache(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
 
-    async def sources(asker: Requester) -> Sources:
-        visible = await views.visible(asker, partial(covers, scope_of_caller(meta.view, asker.request)))
-        tables = SystemTables(context, context.middleware, yielding, asker)
-        denied = (*tables.unreadable(), *await views.unreadable(asker, visible))
-        user = asker.caller.user or asker.request.who
+    async def sources(requester: Requester) -> Sources:
+        _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
+        visible = await views.visible(requester, partial(covers, scope_of_caller(meta.view, requester.request)))
+        tables = SystemTables(context, throttle, requester)
+        denied = (*tables.unreadable(), *await views.unreadable(requester, visible))
+        user = requester.caller.user or requester.request.who
         return Sources(
             catalogue=Catalogue(tables=tables.tables, views=visible, user=user, unreadable=denied),
-            files=QueryFiles(asker, access, yielding, recent),
+            files=QueryFiles(requester, access, throttle, recent),
             tables=tables,
         )
 
     usage = Usage(meta, meta.view, clock)
-    suspicions = InjectionReporter(
+    reporter = InjectionReporter(
         context.get(AuditContext).recorder, meta, intrusion_worker(context).store.allowances, clock
     )
     engine = WorkerPool(context.paths.sql, clock)
-    context.stack.callback(suspicions.close_period)
+    context.stack.callback(reporter.close_period)
     context.stack.push_async_callback(_save, usage)
     context.stack.push_async_callback(engine.close)
     tasks = Tasks("sql", lambda task, error: _log.error("a task failed", task=task, exc_info=error))
@@ -97,13 +98,14 @@ def query_service(context: FeatureContext) -> QueryService:
         stored=meta.view.topology,
         middleware=context.middleware,
         usage=usage,
-        suspicions=suspicions,
+        reporter=reporter,
         tasks=context.stack.push_async_exit(tasks),
         clock=clock,
     )
-    context.stack.callback(OPEN.watch(queries.readings))
-    context.workers.add(usage)
-    context.workers.add(suspicions)
+    context.components.update({BUILT: queries, Usage: usage, InjectionReporter: reporter})
+    for worker in workers(context):
+        with suppress(NotFound):  # the node does not run its workers yet
+            context.workers.wake(worker.name)
     return queries
 
 

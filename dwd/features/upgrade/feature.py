@@ -14,6 +14,7 @@ from dwd.api.plugins.access import (
 )
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.state import Part
 from dwd.net.middleware.request import Effect
 
@@ -59,6 +60,7 @@ FEATURE = Feature(
     ),
     workers=(WorkerSpec("upgrade.tend", "dwd.features.upgrade.wiring:workers", wakes_on=frozenset({Part.JOBS})),),
     extensions=(
+        DOCTOR_CHECKS.add("dwd.features.upgrade.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),
         EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),
         CLUSTER_REASONS.add("dwd.features.upgrade.why:reasons"),

@@ -53,7 +53,7 @@ class World:
         await self._until(f"{name} is sent", lambda: self._keys(name))
         if acknowledged:
             with suppress(DwError):
-                await self.cluster.desk.store.change_in_pieces(
+                await self.cluster.service.store.change_in_pieces(
                     lambda draft: states.acknowledge(draft, ["Node"], TEST_RULES, by="", comment="")
                 )
         self.cluster.clear(NODE, node=name)
@@ -73,7 +73,7 @@ class World:
         assert cluster.failures == []
         assert cluster.records("alerts/message/") == ()
         assert {name: len(self._keys(name)) for name in episodes} == dict.fromkeys(episodes, 1)
-        history = [alert async for alert in cluster.desk.store.history() if alert.rule == NODE.name]
+        history = [alert async for alert in cluster.service.store.history() if alert.rule == NODE.name]
         assert sorted(dict(alert.labels)["node"] for alert in history) == sorted(episodes)
         kinds = Counter(event.kind for event in cluster.events() if "Node" in event.text)
         assert (kinds["alert.firing"], kinds["alert.resolved"]) == (len(episodes), len(episodes))

@@ -39,7 +39,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
-        rules = alert_service(self._context).scene().rules
+        rules = alert_service(self._context).config().rules
         channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)

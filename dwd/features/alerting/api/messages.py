@@ -17,20 +17,22 @@ from dwd.pb.admin.v1 import alerts_pb2 as pb
 PIECE = 100
 
 
-def alert_infos(look: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[pb.AlertInfo]]:
-    keys = {number: one.dedup_key for one in look.ledger.incidents.values() for number in one.alerts}
+def alert_infos(snapshot: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[pb.AlertInfo]]:
+    keys = {number: one.dedup_key for one in snapshot.stored.incidents.values() for number in one.alerts}
 
     def made() -> Iterator[pb.AlertInfo]:
         for alert in alerts:
             is_outage = alert.state is State.FIRING and not alert.number
-            key = messages.dedup_key(look.scene.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
-            yield _alert_info(look, alert, key)
+            key = (
+                messages.dedup_key(snapshot.config.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
+            )
+            yield _alert_info(snapshot, alert, key)
 
     return collect(made(), PIECE)
 
 
-def rule_info(look: AlertSnapshot, shipped: Rule) -> pb.AlertRuleInfo:
-    tuning = look.ledger.tunings.get(shipped.name)
+def rule_info(snapshot: AlertSnapshot, shipped: Rule) -> pb.AlertRuleInfo:
+    tuning = snapshot.stored.tunings.get(shipped.name)
     rule = tuned(shipped, tuning)
     return pb.AlertRuleInfo(
         name=rule.name,
@@ -44,12 +46,12 @@ def rule_info(look: AlertSnapshot, shipped: Rule) -> pb.AlertRuleInfo:
         runbook=rule.runbook,
         disabled=bool(tuning and tuning.disabled),
         tuned_by=tuning.by if tuning else "",
-        alerts=sum(alert.rule == rule.name for alert in look.alerts),
+        alerts=sum(alert.rule == rule.name for alert in snapshot.alerts),
         threshold=rule.threshold,
     )
 
 
-def silence_info(look: AlertSnapshot, silence: Silence) -> pb.SilenceInfo:
+def silence_info(snapshot: AlertSnapshot, silence: Silence) -> pb.SilenceInfo:
     return pb.SilenceInfo(
         id=silence.name,
         matchers=map(str, silence.matchers),
@@ -58,7 +60,7 @@ def silence_info(look: AlertSnapshot, silence: Silence) -> pb.SilenceInfo:
         starts_unix_ms=silence.starts_unix_ms,
         ends_unix_ms=silence.ends_unix_ms,
         maintenance=silence.maintenance,
-        alerts=sum(all_match(silence.matchers, alert.all_labels()) for alert in look.alerts),
+        alerts=sum(all_match(silence.matchers, alert.all_labels()) for alert in snapshot.alerts),
     )
 
 
@@ -73,8 +75,8 @@ def escalation_info(policy: Policy) -> pb.EscalationInfo:
     )
 
 
-def delivery_info(look: AlertSnapshot, delivery: Delivery) -> pb.DeliveryInfo:
-    wait_ms = max(0, outbox.due_steady_ms(look.ledger, delivery) - look.ledger.steady_ms(look.unix_ms))
+def delivery_info(snapshot: AlertSnapshot, delivery: Delivery) -> pb.DeliveryInfo:
+    wait_ms = max(0, outbox.due_steady_ms(snapshot.stored, delivery) - snapshot.stored.steady_ms(snapshot.unix_ms))
     return pb.DeliveryInfo(
         id=delivery.name,
         channel=delivery.channel,
@@ -83,7 +85,7 @@ def delivery_info(look: AlertSnapshot, delivery: Delivery) -> pb.DeliveryInfo:
         title=delivery.title,
         queued_unix_ms=delivery.queued_unix_ms,
         attempts=delivery.attempts,
-        due_unix_ms=0 if delivery.dead else look.unix_ms + wait_ms,
+        due_unix_ms=0 if delivery.dead else snapshot.unix_ms + wait_ms,
         error=delivery.error,
         dead=delivery.dead,
     )
@@ -99,15 +101,15 @@ def times_info(rule: str, times: ResponseTimes) -> pb.ResponseTimes:
     )
 
 
-def _alert_info(look: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.AlertInfo:
-    rule = look.scene.rules.get(alert.rule)
+def _alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.AlertInfo:
+    rule = snapshot.config.rules.get(alert.rule)
     return pb.AlertInfo(
         id=alert.name,
         rule=alert.rule,
         labels=dict(alert.labels),
         severity=alert.severity.name.lower(),
         state=alert.state.value,
-        summary=events.summary(alert, look.scene.rules),
+        summary=events.summary(alert, snapshot.config.rules),
         explanation=alert.explanation,
         value=alert.value,
         command=rule.command_of(alert.labels) if rule else "",
@@ -118,6 +120,6 @@ def _alert_info(look: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.AlertIn
         acknowledged_by=alert.acknowledged_by,
         resolved_by=alert.resolved_by,
         comment=alert.comment,
-        muted_by="" if alert.state is State.RESOLVED else look.muting.reason(alert),
+        muted_by="" if alert.state is State.RESOLVED else snapshot.muting.reason(alert),
         dedup_key=dedup_key,
     )

@@ -1,4 +1,4 @@
-"""The Alerts service. Any node changes the ledger, and the leader of control acts on it in its next round."""
+"""The Alerts service. Any node changes the state, and the leader of control acts on it in its next round."""
 
 from __future__ import annotations
 
@@ -35,39 +35,39 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         self._context = context
 
     async def ListAlerts(self, request: pb.ListAlertsRequest, context: Context) -> pb.ListAlertsReply:
-        return await queries.list_alerts(self._desk, request)
+        return await queries.list_alerts(self._service, request)
 
     async def GetAlert(self, request: pb.GetAlertRequest, context: Context) -> pb.GetAlertReply:
-        return await queries.get_alert(self._desk, request.id)
+        return await queries.get_alert(self._service, request.id)
 
     async def AcknowledgeAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
-        rules, by = self._desk.scene().rules, _caller(context)
-        changed = await self._desk.store.change_in_pieces(
+        rules, by = self._service.config().rules, _caller(context)
+        changed = await self._service.store.change_in_pieces(
             lambda draft: states.acknowledge(draft, request.ids, rules, by=by, comment=request.comment)
         )
         return await self._changed(changed)
 
     async def ResolveAlerts(self, request: pb.ChangeAlertsRequest, context: Context) -> pb.ChangeAlertsReply:
-        rules, by = self._desk.scene().rules, _caller(context)
-        changed = await self._desk.store.change_in_pieces(
+        rules, by = self._service.config().rules, _caller(context)
+        changed = await self._service.store.change_in_pieces(
             lambda draft: states.resolve(draft, request.ids, rules, by=by, comment=request.comment)
         )
         return await self._changed(changed)
 
     async def ListAlertHistory(self, request: pb.ListAlertHistoryRequest, context: Context) -> pb.ListAlertHistoryReply:
-        return await queries.list_history(self._desk, request)
+        return await queries.list_history(self._service, request)
 
     async def ListSilences(self, request: pb.ListSilencesRequest, context: Context) -> pb.ListSilencesReply:
-        look = await self._desk.look()
-        every = (*look.ledger.silences.values(), *look.scene.maintenance)
-        infos = (silence_info(look, one) for one in every if one.ends_unix_ms > look.unix_ms)
+        snapshot = await self._service.snapshot()
+        every = (*snapshot.stored.silences.values(), *snapshot.config.maintenance)
+        infos = (silence_info(snapshot, one) for one in every if one.ends_unix_ms > snapshot.unix_ms)
         return pb.ListSilencesReply(silences=await in_turns(collect(infos, 1)))
 
     async def AddSilence(self, request: pb.AddSilenceRequest, context: Context) -> pb.SilenceInfo:
         def add(draft: Draft) -> Silence:
             starts = request.starts_unix_ms or draft.unix_ms
             wanted = Silence(
-                matchers=checked_matchers(request.matchers, self._desk.scene().rules),
+                matchers=checked_matchers(request.matchers, self._service.config().rules),
                 author=_caller(context),
                 comment=request.comment,
                 starts_unix_ms=starts,
@@ -76,11 +76,11 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             )
             return silences.add_silence(draft, wanted)
 
-        made = await self._desk.store.change(add)
+        made = await self._service.store.change(add)
         return silence_info(self._now(), made)
 
     async def EndSilence(self, request: pb.EndSilenceRequest, context: Context) -> pb.SilenceInfo:
-        ended = await self._desk.store.change(
+        ended = await self._service.store.change(
             lambda draft: silences.end_silence(draft, request.id, by=_caller(context))
         )
         return silence_info(self._now(), ended)
@@ -89,7 +89,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return await queries.list_rules(self._context, request.name, forwarded=from_node(context))
 
     async def TuneAlertRule(self, request: pb.TuneAlertRuleRequest, context: Context) -> pb.AlertRuleInfo:
-        rule = overrides.rule_named(self._desk.scene().rules, request.name)
+        rule = overrides.rule_named(self._service.config().rules, request.name)
         change = RuleOverride(
             rule=rule.name,
             by=_caller(context),
@@ -99,55 +99,55 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             clear_seconds=request.resolve_seconds if request.HasField("resolve_seconds") else None,
             threshold=request.threshold if request.HasField("threshold") else None,
         )
-        await self._desk.store.change(lambda draft: overrides.tune(draft, rule, change, reset=request.reset))
+        await self._service.store.change(lambda draft: overrides.tune(draft, rule, change, reset=request.reset))
         return rule_info(self._now(), rule)
 
     async def ListEscalations(self, request: pb.ListEscalationsRequest, context: Context) -> pb.ListEscalationsReply:
-        known = (await self._desk.look()).ledger.policies
+        known = (await self._service.snapshot()).stored.policies
         return pb.ListEscalationsReply(escalations=map(escalation_info, policies.in_order(known)))
 
     async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
         policy = Policy(
             name=request.name,
-            matchers=checked_matchers(request.matchers, self._desk.scene().rules),
+            matchers=checked_matchers(request.matchers, self._service.config().rules),
             steps=tuple(Step(after_seconds=one.after_seconds, channels=tuple(one.channels)) for one in request.steps),
             remind_seconds=request.remind_seconds,
-            group_by=tuple(spelled_label(one, self._desk.scene().rules) for one in request.group_by),
+            group_by=tuple(spelled_label(one, self._service.config().rules) for one in request.group_by),
         )
 
-        def keep(draft: Draft) -> None:  # the ledger was read just now, so this copy has a channel that is new
-            channels = (channel.name for channel in self._desk.scene().channels)
+        def keep(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
+            channels = (channel.name for channel in self._service.config().channels)
             policies.set_policy(draft, policy, channels, by=_caller(context))
 
-        await self._desk.store.change(keep)
+        await self._service.store.change(keep)
         return escalation_info(policy)
 
     async def RemoveEscalation(self, request: pb.RemoveEscalationRequest, context: Context) -> pb.RemoveEscalationReply:
-        await self._desk.store.change(lambda draft: policies.remove_policy(draft, request.name, by=_caller(context)))
+        await self._service.store.change(lambda draft: policies.remove_policy(draft, request.name, by=_caller(context)))
         return pb.RemoveEscalationReply()
 
     async def ListDeliveries(self, request: pb.ListDeliveriesRequest, context: Context) -> pb.ListDeliveriesReply:
-        return await queries.list_deliveries(self._desk, request.channel)
+        return await queries.list_deliveries(self._service, request.channel)
 
     async def RetryDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
-        chosen = await self._desk.store.change(
+        chosen = await self._service.store.change(
             lambda draft: outbox.retry(draft, request.ids, request.channel, by=_caller(context))
         )
         return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
 
     async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
-        chosen = await self._desk.store.change(
+        chosen = await self._service.store.change(
             lambda draft: outbox.drop(draft, request.ids, request.channel, by=_caller(context))
         )
         return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
 
     @property
-    def _desk(self) -> AlertService:
+    def _service(self) -> AlertService:
         return alert_service(self._context)
 
     def _now(self) -> AlertSnapshot:
         """Returns the alerts as the last change left them."""
-        return self._desk.look_at(self._desk.store.last)
+        return self._service.snapshot_of(self._service.store.last)
 
     async def _changed(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
         return pb.ChangeAlertsReply(alerts=await in_turns(alert_infos(self._now(), alerts)))

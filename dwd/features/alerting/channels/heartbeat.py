@@ -11,6 +11,8 @@ from dwd.features.alerting.channels.core.notification import Delivered, Outcome
 from dwd.features.alerting.channels.core.vendors import opsgenie
 from dwd.features.alerting.channels.sender import post
 from dwd.features.alerting.channels.store import ChannelStore
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
 from dwd.runtime.worker import Progress
 
 
@@ -35,3 +37,8 @@ class HeartbeatWorker:
     async def _ping(self, name: str) -> Outcome:
         channel, secrets = self._store.open_known(name)
         return await post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=self._clock)
+
+
+def workers(context: FeatureContext) -> tuple[HeartbeatWorker]:
+    store = ChannelStore(meta=context.meta, clock=context.clock, ring=context.keyring())
+    return (HeartbeatWorker(store, context.clock, alert_service(context).evaluation.is_watching),)

@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-import asyncio
-from importlib import import_module
+from collections.abc import Awaitable, Callable
 from ipaddress import ip_network
 from typing import assert_never
 
 import aiohttp
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, InvariantViolation, NotFound, PermissionDenied
+from dwd.base.errors import DwError, InvariantViolation, PermissionDenied
 from dwd.base.version import VERSION
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
 from dwd.features.alerting.channels.core.exchange import ANSWER_BYTES_MAX, Answer, Request, outcome_of
 from dwd.features.alerting.channels.core.notification import Notification, Outcome, Refused, Retry
 from dwd.features.alerting.channels.core.vendors import discord, opsgenie, pagerduty, slack, teams, webhook
 from dwd.features.alerting.channels.ports import SEND_SECONDS
-from dwd.features.alerting.channels.store import ChannelStore
 from dwd.net.http.egress import EgressPolicy, posted
+from dwd.runtime import lazy
 from dwd.runtime.observability.metrics import Audience, counter
 
 ALLOW = "where this is meant, add the channel with --allow-network"
@@ -30,25 +29,6 @@ _SENDS = counter(
     labels=("channel", "outcome"),
     needed_by=Audience.ON_CALL,
 )
-
-
-class ChannelSender:
-    """The `ChannelPort` of a daemon."""
-
-    def __init__(self, store: ChannelStore, clock: Clock) -> None:
-        self._store, self._clock = store, clock
-
-    def known(self) -> tuple[Channel, ...]:
-        return self._store.known()
-
-    async def send(self, channel: str, notification: Notification) -> Outcome:
-        try:
-            found, secrets = self._store.open_known(channel)
-        except NotFound as error:
-            return Refused(reason=error.message, hint=error.hint)
-        except DwError as error:  # the keyring or the copy of control may be a moment behind
-            return Retry(reason=error.message)
-        return await deliver(found, secrets, notification, clock=self._clock)
 
 
 async def deliver(
@@ -122,11 +102,10 @@ async def _read(reply: aiohttp.ClientResponse, body: bytearray) -> None:
 
 
 async def _mail(channel: Channel, secrets: Secrets, notification: Notification, seconds: float) -> Outcome:
-    # The first import takes too long for the event loop, and most daemons never need it.
-    await asyncio.to_thread(import_module, "dwd.features.alerting.channels.mailer")
-    from dwd.features.alerting.channels.mailer import send_mail  # noqa: PLC0415
-
     try:
+        send_mail: Callable[..., Awaitable[Outcome]] = await lazy.load(
+            "dwd.features.alerting.channels.mailer:send_mail"
+        )
         return await send_mail(channel, secrets, notification, reach=reach_of(channel), seconds=seconds)
     except DwError as error:
         return _failure(error)

@@ -31,12 +31,19 @@ _log = structlog.get_logger("dwd.alerting")
 
 
 class NotificationDispatcher:
-    """Worker "alerting.outbox". Wake it after each round of the evaluation, and set `on_done` to wake it too."""
+    """Worker "alerting.outbox". Wake it after each round of the evaluation, and from `on_done`."""
 
     name = "alerting.outbox"
 
     def __init__(
-        self, store: EngineStore, channels: ChannelPort, tasks: Tasks, *, tenure: Callable[[], Tenure | None], rng: Rng
+        self,
+        store: EngineStore,
+        channels: ChannelPort,
+        tasks: Tasks,
+        *,
+        tenure: Callable[[], Tenure | None],
+        on_done: Callable[[], None],
+        rng: Rng,
     ) -> None:
         self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
         self._busy: set[str] = set()
@@ -44,7 +51,7 @@ class NotificationDispatcher:
         """The number of the delivery that each channel took, until control knows that."""
         self._trouble: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
-        self.on_done: Callable[[], None] = lambda: None
+        self._on_done = on_done
 
     async def work(self) -> Progress:
         """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""
@@ -53,9 +60,9 @@ class NotificationDispatcher:
             return Progress.IDLE
         if trouble is not None:
             raise trouble
-        ledger = await self._store.read(nearby=True)
-        for channel, (_, wait_ms) in outbox.next_of_each_channel(ledger, tenure.steady_ms()).items():
-            if channel in self._busy or not tenure.holds(ledger.head):
+        stored = await self._store.read(nearby=True)
+        for channel, (_, wait_ms) in outbox.next_of_each_channel(stored, tenure.steady_ms()).items():
+            if channel in self._busy or not tenure.holds(stored.head):
                 continue
             if wait_ms:
                 self.idle_seconds = min(self.idle_seconds, wait_ms / 1000)
@@ -71,13 +78,13 @@ class NotificationDispatcher:
             self._trouble = error
         finally:
             self._busy.discard(channel)
-        self.on_done()
+        self._on_done()
 
     async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
         """Confirms leadership with the quorum first, so that a deposed leader sends nothing."""
-        ledger = await self._store.read()
-        delivery, wait_ms = outbox.next_of_each_channel(ledger, tenure.steady_ms()).get(channel, (None, 0))
-        if delivery is None or wait_ms or not tenure.holds(ledger.head):
+        stored = await self._store.read()
+        delivery, wait_ms = outbox.next_of_each_channel(stored, tenure.steady_ms()).get(channel, (None, 0))
+        if delivery is None or wait_ms or not tenure.holds(stored.head):
             return
         if (message := await self._store.message(delivery.message)) is None:
             return

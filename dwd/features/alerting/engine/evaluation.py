@@ -1,6 +1,6 @@
 """Evaluates the rules on the leader of control, and writes what follows from them.
 
-A leader first claims a tenure in the ledger, and only then looks at the cluster. Its changes are refused once another
+A leader first claims a tenure in the state, and only then looks at the cluster. Its changes are refused once another
 node has claimed one. So a leader that stood still cannot act on what it saw before.
 """
 
@@ -46,19 +46,19 @@ class Evaluation:
         store: EngineStore,
         judge: EvaluatorPort,
         *,
-        scene: Callable[[], AlertContext],
+        config: Callable[[], AlertContext],
         leads: Callable[[], bool],
+        on_round: Callable[[], None],
         clock: Clock,
         rng: Rng,
     ) -> None:
-        self._store, self._judge, self._scene, self._leads = store, judge, scene, leads
-        self._clock, self._rng = clock, rng
+        self._store, self._judge, self._config, self._leads = store, judge, config, leads
+        self._clock, self._rng, self._on_round = clock, rng, on_round
         self._tenure: Tenure | None = None
         self._unfinished: Sequence[RuleResult] = ()
-        self._played = self._judged_at = float("-inf")
+        self._played = self._evaluated_at = float("-inf")
         self._failing_since: float | None = None
         self._write_error = ""
-        self.on_round: Callable[[], None] = lambda: None
         self.unjudged: dict[str, str] = {}
         """Why a rule could not be judged when it was tried last."""
 
@@ -85,24 +85,24 @@ class Evaluation:
         if self._tenure is None:
             with self._tracking_failures():
                 self._tenure = await self._store.change(self._claim)
-        tenure, judgements, self._unfinished = self._tenure, self._unfinished, ()
-        judgements = judgements or await self._judged()
+        tenure, results, self._unfinished = self._tenure, self._unfinished, ()
+        results = results or await self._judged()
 
         def play(draft: Draft) -> Work[bool | None]:
             if not tenure.holds(draft.head):
                 return None
             if self._failing_since is not None:  # only a write shows that control works again, so force one
                 draft.head = replace(draft.head, steady_ms=draft.steady_ms)
-            recent = self._clock.monotonic() - self._judged_at <= JUDGEMENT_SECONDS
-            return (yield from rounds.run_round(draft, self._scene(), judgements if recent else ()))
+            recent = self._clock.monotonic() - self._evaluated_at <= JUDGEMENT_SECONDS
+            return (yield from rounds.run_round(draft, self._config(), results if recent else ()))
 
         with self._tracking_failures():
             finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
         if finished is None:
             self._tenure = None
             return Progress.THROTTLED
-        self._played, self._unfinished = self._clock.monotonic(), () if finished else judgements
-        self.on_round()
+        self._played, self._unfinished = self._clock.monotonic(), () if finished else results
+        self._on_round()
         return Progress.IDLE if finished else Progress.BUSY
 
     @contextmanager
@@ -123,8 +123,8 @@ class Evaluation:
         return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)
 
     async def _judged(self) -> list[RuleResult]:
-        self._judged_at = self._clock.monotonic()
-        rules = in_force(self._scene().rules, self._store.last.tunings)
-        judgements = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
-        self.unjudged |= {judgement.rule.name: judgement.unjudged for judgement in judgements}
-        return judgements
+        self._evaluated_at = self._clock.monotonic()
+        rules = in_force(self._config().rules, self._store.last.tunings)
+        results = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
+        self.unjudged |= {result.rule.name: result.unjudged for result in results}
+        return results

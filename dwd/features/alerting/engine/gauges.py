@@ -38,11 +38,11 @@ Readings = list[tuple[float, Mapping[str, str]]]
 
 
 @contextmanager
-def exported(ledger: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
-    """`ledger` returns None on a node that does not evaluate."""
+def exported(stored: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
+    """`stored` returns None on a node that does not evaluate."""
 
     def alerts() -> Readings:
-        if (found := ledger()) is None:
+        if (found := stored()) is None:
             return []
         counts = Counter((alert.severity, alert.state) for alert in found.alerts.values())
         return [
@@ -53,7 +53,7 @@ def exported(ledger: Callable[[], EngineState | None], channels: ChannelPort) ->
         ]
 
     def deliveries(*, dead: bool) -> Readings:
-        if (found := ledger()) is None:
+        if (found := stored()) is None:
             return []
         counts = Counter(one.channel for one in found.deliveries.values() if one.dead is dead)
         return [(counts[channel.name], {"channel": channel.name}) for channel in channels.known()]

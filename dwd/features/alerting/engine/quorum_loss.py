@@ -94,13 +94,13 @@ class QuorumLossNotifier:
         *,
         quorum: Quorum,
         why_unwritable: Callable[[], str],
-        memo: OutageStore,
-        scene: Callable[[], AlertContext],
+        outage_file: OutageStore,
+        config: Callable[[], AlertContext],
         clock: Clock,
         rng: Rng,
     ) -> None:
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
-        self._memo, self._scene, self._clock, self._rng = memo, scene, clock, rng
+        self._outage_file, self._config, self._clock, self._rng = outage_file, config, clock, rng
         self._why_unwritable = why_unwritable
         self._led_at = self._looked_at = clock.monotonic()
         self._was_led = self._loaded = False
@@ -111,7 +111,7 @@ class QuorumLossNotifier:
     async def work(self) -> Progress:
         if not self._loaded:
             self._loaded = True
-            self.outage = await self._memo.load()
+            self.outage = await self._outage_file.load()
         looked_at, self._looked_at = self._looked_at, self._clock.monotonic()
         if self._looked_at - looked_at > STILL_SECONDS:
             self._led_at += self._looked_at - looked_at
@@ -120,20 +120,20 @@ class QuorumLossNotifier:
             return Progress.IDLE
         self._led_at, self._was_led = self._clock.monotonic(), True
         if (known := self.outage) is not None and not self._under_way:  # the resolution comes after every trigger
-            await self._store.change(lambda draft: outage.end(draft, self._scene(), known))
+            await self._store.change(lambda draft: outage.end(draft, self._config(), known))
             self.outage, self._sending = None, _Sending()
-            await self._memo.keep(None)
+            await self._outage_file.keep(None)
         return Progress.IDLE
 
     async def _raise_alarm(self, write_error: str) -> None:
         try:
-            scene, ledger = self._scene(), await self._store.read(nearby=True)
+            config, stored = self._config(), await self._store.read(nearby=True)
         except DwError:  # it has no copy of control, and so no channels
             return
         now, unix_ms = self._clock.monotonic(), self._clock.unix_ms()
-        rule = in_force(scene.rules, ledger.tunings).get(QUORUM_RULE)
+        rule = in_force(config.rules, stored.tunings).get(QUORUM_RULE)
         # Until the state was written, control may be too old for the outbox, and the incident would not end.
-        if rule is None or not ledger.head.steady_ms:
+        if rule is None or not stored.head.steady_ms:
             return
         waited = now - self._led_at - max(rule.for_seconds, 0.0 if self._was_led else START_SECONDS)
         if waited < 0:
@@ -141,36 +141,36 @@ class QuorumLossNotifier:
         since = unix_ms - int((now - self._led_at) * 1000)
         known = self.outage or outage.begun(rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms)
         self._sending.speaker |= bool(write_error)
-        due = await self._due(known, scene, ledger, int(waited * 1000))
+        due = await self._due(known, config, stored, int(waited * 1000))
         known = replace(known, told=tuple(dict.fromkeys((*known.told, *due))))
         if known != self.outage:
             self.outage = known
             with suppress(DwError):  # a full disk is a likely cause of the outage, and must not keep it secret
-                await self._memo.keep(known)
+                await self._outage_file.keep(known)
         for channel in due:
             self._sending.due[channel] = float("inf")
-            task = self._tasks.spawn(self._trigger(known, scene, channel), name=f"{self.name}/{channel}")
+            task = self._tasks.spawn(self._trigger(known, config, channel), name=f"{self.name}/{channel}")
             self._under_way.add(task)
             task.add_done_callback(self._under_way.discard)
 
-    async def _due(self, known: Outage, scene: AlertContext, ledger: EngineState, waited_ms: int) -> Sequence[str]:
+    async def _due(self, known: Outage, config: AlertContext, stored: EngineState, waited_ms: int) -> Sequence[str]:
         alert, sending, now = known.alert, self._sending, self._clock.monotonic()
-        if Muter((), ledger.silences.values(), scene.rules, self._clock.unix_ms()).reason(alert):
+        if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).reason(alert):
             return ()
-        policy = policies.policy_for(alert, policies.in_order(ledger.policies))
-        routed = policies.route(policy, alert, scene.channels, waited_ms)
+        policy = policies.policy_for(alert, policies.in_order(stored.policies))
+        routed = policies.route(policy, alert, config.channels, waited_ms)
         repeat_seconds = policies.repeat_seconds(policy)
-        for one in scene.channels:
+        for one in config.channels:
             if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= repeat_seconds:
                 del sending.delivered[one.name], sending.due[one.name]
-        waiting = [one for one in scene.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
+        waiting = [one for one in config.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
         if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:
             sending.asked, sending.speaker = now, await self._quorum.is_speaker()
         return [one.name for one in waiting if sending.speaker or (one.kind.keeps_incidents and self._quorum.votes())]
 
-    async def _trigger(self, known: Outage, scene: AlertContext, channel: str) -> None:
+    async def _trigger(self, known: Outage, config: AlertContext, channel: str) -> None:
         """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
-        message = outage.message(known, scene, Action.TRIGGER, self._clock.unix_ms())
+        message = outage.message(known, config, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):
             self._sending.delivered[channel] = self._clock.monotonic()

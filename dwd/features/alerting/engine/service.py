@@ -26,8 +26,8 @@ _URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
 class AlertSnapshot:
     """The alerts at one moment. If `stale`, the control group's leader did not answer, and they were read locally."""
 
-    ledger: EngineState
-    scene: AlertContext
+    stored: EngineState
+    config: AlertContext
     unix_ms: int
     stale: bool
     alerts: tuple[Alert, ...]
@@ -35,18 +35,18 @@ class AlertSnapshot:
     muting: Muter
 
     def incident_of(self, alert: Alert) -> Incident | None:
-        return next((one for one in self.ledger.incidents.values() if alert.number in one.alerts), None)
+        return next((one for one in self.stored.incidents.values() if alert.number in one.alerts), None)
 
     def unheard_rules(self) -> tuple[str, ...]:
         """Returns the critical rules whose alerts go to no channel, unless a route asks for some label's value."""
-        ordered = policies.in_order(self.ledger.policies)
-        rules = in_force(self.scene.rules, self.ledger.tunings).values()
+        ordered = policies.in_order(self.stored.policies)
+        rules = in_force(self.config.rules, self.stored.tunings).values()
         samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)
         return tuple(
             alert.rule
             for alert in samples
             if alert.severity is Severity.CRITICAL
-            and not policies.route(policies.policy_for(alert, ordered), alert, self.scene.channels)
+            and not policies.route(policies.policy_for(alert, ordered), alert, self.config.channels)
         )
 
 
@@ -55,45 +55,45 @@ class AlertService:
     """Each node has one. Its calls raise whatever `EngineStore` raises."""
 
     store: EngineStore
-    scene: Callable[[], AlertContext]
+    config: Callable[[], AlertContext]
     unix_ms: Callable[[], int]
     quorum: Quorum
     evaluation: Evaluation
-    lookout: QuorumLossNotifier
+    quorum_loss: QuorumLossNotifier
 
-    async def look(self, *, nearby: bool = False) -> AlertSnapshot:
+    async def snapshot(self, *, nearby: bool = False) -> AlertSnapshot:
         """Returns the alerts even without a quorum, when they matter most. With `nearby` it does not wait for one."""
         if self.quorum.is_led():
             with suppress(Unavailable, DeadlineExceeded, Busy):
-                return self.look_at(await self.store.read(nearby=nearby))
-        return self.look_at(await self.store.read(nearby=True), stale=True)
+                return self.snapshot_of(await self.store.read(nearby=nearby))
+        return self.snapshot_of(await self.store.read(nearby=True), stale=True)
 
-    def look_at(self, ledger: EngineState, *, stale: bool = False) -> AlertSnapshot:
-        scene, unix_ms, outage = self.scene(), self.unix_ms(), self.lookout.outage
-        alerts = sorted(ledger.alerts.values(), key=lambda a: (_URGENCY[a.state], -a.severity, a.number, a.key))
+    def snapshot_of(self, stored: EngineState, *, stale: bool = False) -> AlertSnapshot:
+        config, unix_ms, outage = self.config(), self.unix_ms(), self.quorum_loss.outage
+        alerts = sorted(stored.alerts.values(), key=lambda a: (_URGENCY[a.state], -a.severity, a.number, a.key))
         return AlertSnapshot(
-            ledger=ledger,
-            scene=scene,
+            stored=stored,
+            config=config,
             unix_ms=unix_ms,
             stale=stale,
             alerts=(*([outage.alert] if outage and (stale or self.evaluation.why_unwritable()) else ()), *alerts),
-            muting=Muter(alerts, (*ledger.silences.values(), *scene.maintenance), scene.rules, unix_ms),
+            muting=Muter(alerts, (*stored.silences.values(), *config.maintenance), config.rules, unix_ms),
         )
 
-    async def find(self, look: AlertSnapshot, name: str) -> Alert:
+    async def find(self, snapshot: AlertSnapshot, name: str) -> Alert:
         """Returns the alert with an id, resolved or not, or the worst open one of a rule.
 
         Raises NotFound, InvalidArgument.
         """
-        number = None if name in look.scene.rules else number_of(name, "a", "an alert, nor a rule")
-        for alert in look.alerts:
+        number = None if name in snapshot.config.rules else number_of(name, "a", "an alert, nor a rule")
+        for alert in snapshot.alerts:
             if name in {alert.name, alert.rule}:
                 return alert
         if number is None:
             hint = f"see `dwctl alert history rule={name}`"
             raise NotFound("alert.not_found", f"the rule {name} has no open alert", hint=hint)
-        if number <= look.ledger.head.numbers.get("alert", 0):
-            async for alert in self.store.history(nearby=look.stale):
+        if number <= snapshot.stored.head.numbers.get("alert", 0):
+            async for alert in self.store.history(nearby=snapshot.stale):
                 if alert.number == number:
                     return alert
         raise NotFound("alert.not_found", f"no alert {name} is kept", hint="see `dwctl alert list`")
@@ -103,5 +103,5 @@ class AlertService:
 
         The same key within 40 days does nothing, and gives 0. Raises InvalidArgument for a report that is too large.
         """
-        channels = [channel.name for channel in self.scene().channels if channel.reports]
+        channels = [channel.name for channel in self.config().channels if channel.reports]
         return await self.store.change(lambda draft: outbox.post(draft, key, report, channels))

@@ -20,7 +20,7 @@ from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, Conflict
+from dwd.base.errors import Busy
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.work import Work, collect
@@ -38,7 +38,7 @@ from dwd.features.alerting.engine.core.values import (
 )
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
 from dwd.meta.core.query import Query
-from dwd.meta.records import UPDATE_ATTEMPTS, RecordBackend, numbered
+from dwd.meta.records import RecordBackend, RecordCopy, numbered, until_uncontended
 from dwd.runtime.turns import in_turns
 
 A = TypeVar("A")
@@ -60,7 +60,7 @@ class Control(RecordBackend, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class _Table:
-    """One mapping of the ledger: the type of its values, and how a value gives its key."""
+    """One mapping of the state: the type of its values, and how a value gives its key."""
 
     shape: type
     key: Callable[[Any], object]
@@ -83,21 +83,21 @@ class EngineStore:
 
     def __init__(self, control: Control, clock: Clock, unix_ms: Callable[[], int]) -> None:
         self._control, self._clock, self._unix_ms = control, clock, unix_ms
-        self._revision, self._ledger = ABSENT, EngineState()
+        self._revision, self._stored = ABSENT, EngineState()
         self._decoded: dict[str, tuple[int, object]] = {}
         self._changing = asyncio.Lock()
 
     @property
     def last(self) -> EngineState:
         """What was read or written last."""
-        return self._ledger
+        return self._stored
 
     async def read(self, *, nearby: bool = False) -> EngineState:
-        """Returns the ledger: linearizably, or from this node's copy, which needs no quorum."""
+        """Returns the state: linearizably, or from this node's copy, which needs no quorum."""
         return (await self._load(self._reader(nearby=nearby)))[1]
 
     async def change(self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:
-        """Writes what `edit` makes of the newest ledger, and returns its result. It is called again whenever another
+        """Writes what `edit` makes of the newest state, and returns its result. It is called again whenever another
         node came between. Raises what `edit` raises, and then changes nothing.
         """
 
@@ -111,17 +111,25 @@ class EngineStore:
         self, edit: Callable[[Draft], Work[A]], *, tenure: Tenure | None = None, nearby: bool = False
     ) -> A:
         """Does what `change` does. With `nearby` it begins from this node's copy: to change nothing is then free."""
-        async with self._changing:
-            for attempt in range(UPDATE_ATTEMPTS):
-                revision, before = await self._load(self._reader(nearby=nearby and not attempt))
-                draft = Draft(before, self._unix_ms(), tenure)
-                result = await in_turns(edit(draft))
-                records = await in_turns(collect(_changes(before, draft), PIECE))
-                if not records and not draft.events and draft.head == before.head:
-                    return result
-                if await self._write(revision, draft, records):
-                    return result
-        raise Busy("alert.contended", "others keep changing the alerts", hint="try again")
+
+        async def attempt() -> A:
+            nonlocal nearby
+            read, nearby = self._reader(nearby=nearby), False
+            revision, before = await self._load(read)
+            draft = Draft(before, self._unix_ms(), tenure)
+            result = await in_turns(edit(draft))
+            records = await in_turns(collect(_changes(before, draft), PIECE))
+            if records or draft.events or draft.head != before.head:
+                await self._write(revision, draft, records)
+            return result
+
+        try:
+            async with self._changing:
+                return await until_uncontended(HEAD, attempt)
+        except Busy as error:
+            if error.code != "meta.record_contended":
+                raise
+            raise Busy("alert.contended", "others keep changing the alerts", hint="try again") from None
 
     async def message(self, number: int) -> Notification | None:
         """Returns None where all its deliveries are over."""
@@ -133,25 +141,19 @@ class EngineStore:
         async for row in _each(self._reader(nearby=nearby), HISTORY):
             yield from_json(Alert, row.body)
 
-    async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> bool:
-        after = draft.ledger()
+    async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> None:
+        after = draft.stored()
         head = SetRecord(path=HEAD, body=to_json(after.head), expected=revision)
         command = SetRecords(records=(head, *records), events=tuple(draft.events))
-        try:
-            receipt = await self._control.control(command, deadline=self._clock.monotonic() + WRITE_SECONDS)
-        except Conflict as error:
-            if error.code != "meta.record_changed":
-                raise
-            return False
-        self._revision, self._ledger = receipt.index, after
-        return True
+        receipt = await self._control.control(command, deadline=self._clock.monotonic() + WRITE_SECONDS)
+        self._revision, self._stored = receipt.index, after
 
     async def _load(self, read: Read) -> tuple[int, EngineState]:
         head = await _find(read, HEAD)
         if head is None:
             return ABSENT, EngineState()
         if head.revision == self._revision:
-            return self._revision, self._ledger
+            return self._revision, self._stored
         tables: dict[str, dict[Any, Any]] = {name: {} for name in _TABLES}
         decoded: dict[str, tuple[int, object]] = {}
         async for row in _each(read, OPEN):
@@ -160,16 +162,25 @@ class EngineStore:
                 revision, value = self._decoded.get(row.path, (ABSENT, None))
                 value = value if revision == row.revision else from_json(table.shape, row.body)
                 decoded[row.path], tables[name][table.key(value)] = (row.revision, value), value
-        ledger = EngineState(head=from_json(Head, head.body), **tables)
+        stored = EngineState(head=from_json(Head, head.body), **tables)
         self._decoded = decoded
         # A copy that is behind could name this revision later, so only what surely belongs to it is kept under it.
         if (again := await _find(read, HEAD)) is not None and again.revision == head.revision:
-            self._revision, self._ledger = head.revision, ledger
-        return head.revision, ledger
+            self._revision, self._stored = head.revision, stored
+        return head.revision, stored
 
     def _reader(self, *, nearby: bool) -> Read:
         ask = partial(self._control.read_nearby, CONTROL_GROUP) if nearby else self._control.read
         return lambda query: ask(query, deadline=self._clock.monotonic() + READ_SECONDS)
+
+
+def maintenance_windows(copy: RecordCopy) -> tuple[Silence, ...]:
+    """Returns those of this node's copy of control: coming, present, and ended within a day.
+
+    A window without matchers covers the whole cluster.
+    """
+    silences = (from_json(Silence, row.body) for row in copy.records(SILENCES))
+    return tuple(one for one in silences if one.maintenance and one.starts_unix_ms < one.ends_unix_ms)
 
 
 def _changes(before: EngineState, draft: Draft) -> Iterator[SetRecord]:

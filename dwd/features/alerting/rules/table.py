@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.points import ALERT_RULES
-from dwd.features.alerting.rules import blocks, consensus, devices, nodes, regions, requests, security
+from dwd.features.alerting.rules import blocks, consensus, deliveries, devices, nodes, regions, requests, security
 
 BUILT_IN: dict[str, tuple[Rule, ...]] = {
     "Nodes": nodes.RULES,
@@ -17,11 +17,16 @@ BUILT_IN: dict[str, tuple[Rule, ...]] = {
     "Requests": requests.RULES,
     "Security": security.RULES,
     "Regions and webhooks": regions.RULES,
+    "Objectives and alerts": deliveries.RULES,
 }
 
 
 def rule_sections() -> dict[str, tuple[Rule, ...]]:
-    return {title: rules for added in ALERT_RULES.all() for title, rules in added.items()}
+    sections: dict[str, tuple[Rule, ...]] = {}
+    for added in ALERT_RULES.all():
+        for title, rules in added.items():
+            sections[title] = rules + sections.pop(title, ())
+    return sections
 
 
 def all_rules() -> tuple[Rule, ...]:

@@ -46,9 +46,9 @@ def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
         )
 
 
-def of_upgrade(standing: UpgradeStatus, now_ms: int) -> Values:
-    yield gauges.UPGRADE_HALTED, standing.waits is Waits.OPERATOR, {}
-    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (standing.since_unix_ms or now_ms)) / 1000, {}
+def of_upgrade(status: UpgradeStatus, now_ms: int) -> Values:
+    yield gauges.UPGRADE_HALTED, status.waits is Waits.OPERATOR, {}
+    yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (status.since_unix_ms or now_ms)) / 1000, {}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,11 +60,11 @@ class SavedStalls:
 class Stalls:
     """Times how long each job has stood still. A row does not say that, for every renewed lease changes its time.
 
-    `patient` names the kinds of jobs that wait by design. Those count only while they are paused.
+    `waiting` names the kinds of jobs that wait by design. Those count only while they are paused.
     """
 
-    def __init__(self, patient: Collection[str], meta: MetaClient, clock: Clock) -> None:
-        self._patient, self._meta = patient, meta
+    def __init__(self, waiting: Collection[str], meta: MetaClient, clock: Clock) -> None:
+        self._waiting, self._meta = waiting, meta
         self._records = Records("job.stalls", SavedStalls, meta=meta, clock=clock)
         self._since: dict[str, int] = {}
 
@@ -72,7 +72,7 @@ class Stalls:
         before, self._since = self._since | self._saved(), {}
         for row in live:
             paused, since_ms = row.state is JobState.PAUSED, now_ms
-            if paused or row.kind not in self._patient:
+            if paused or row.kind not in self._waiting:
                 place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
                 since_ms = self._since[place] = before.get(place, stamp_ms(row.updated))
             yield gauges.JOB_STALLED, max(0, now_ms - since_ms) / 1000, {"job_id": job_name(row.job), "kind": row.kind}

@@ -34,9 +34,9 @@ class StateWatch:
     name = "alerts.signals"
     idle_seconds = 5.0
 
-    def __init__(self, context: FeatureContext, *, patient_jobs: Collection[str]) -> None:
+    def __init__(self, context: FeatureContext, *, waiting_jobs: Collection[str]) -> None:
         self._context = context
-        self._stalls = control.Stalls(patient_jobs, context.meta, context.clock)
+        self._stalls = control.Stalls(waiting_jobs, context.meta, context.clock)
         self._dead_shards = 0
         self._asked_about: object = None
         self._unsure_since: float | None = None

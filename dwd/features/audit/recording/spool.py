@@ -20,6 +20,7 @@ from dwd.base.errors import Corrupt, StorageFailed
 from dwd.features.audit.recording.core.backlog import Batch
 from dwd.meta.core.audit.chunks import join_events, split_events
 from dwd.runtime.files import Files
+from dwd.runtime.spool import SpoolDirectory
 
 FORMAT = 1
 
@@ -34,16 +35,12 @@ class Spool:
     """Every method raises what `Files` raises."""
 
     def __init__(self, files: Files, directory: Path) -> None:
-        self._files, self._directory = files, directory
+        self._files, self._directory = files, SpoolDirectory(files, directory)
 
     def found(self, now_ms: int) -> list[Batch]:
         """Returns the batches on disk without their acts, in the order in which they have to be sent."""
-        batches = []
-        for name in self._files.list(self._directory) if self._files.exists(self._directory) else ():
-            if named := _NAME.fullmatch(name):
-                batches.append(self._described(int(named[1], 16), int(named[2]), now_ms))
-            elif name != _RUNNING:  # a write was cut off
-                self._files.remove(self._directory / name)
+        names = self._directory.recover(_NAME, keep=_RUNNING)
+        batches = [self._described(int(name[1], 16), int(name[2]), now_ms) for name in names]
         began: dict[int, int] = {}
         for batch in batches:
             began.setdefault(batch.stream, batch.since_ms)
@@ -51,45 +48,43 @@ class Spool:
 
     def was_running(self) -> bool:
         """Returns whether the last daemon ended without `mark_stopped`."""
-        return self._files.exists(self._directory / _RUNNING)
+        return self._directory.has(_RUNNING)
 
     def mark_running(self) -> None:
-        self._files.make_directory(self._directory)
-        self._files.write_durably(self._directory / _RUNNING, b"")
+        self._files.make_directory(self._directory.path)
+        self._directory.write(_RUNNING, b"")
 
     def mark_stopped(self) -> None:
-        self._files.remove(self._directory / _RUNNING)
-        self._files.sync_directory(self._directory)
+        self._directory.remove(_RUNNING)
+        self._files.sync_directory(self._directory.path)
 
     def write(self, batch: Batch, acts: Sequence[bytes]) -> None:
-        if not self._files.exists(self._directory):
-            self._files.make_directory(self._directory)
         content = _checked(_HEAD.pack(FORMAT, len(acts), batch.since_ms)) + _checked(join_events(acts))
-        self._files.write_durably(self._path(batch), content)
+        self._directory.write(_name(batch), content)
 
     def read(self, batch: Batch) -> list[bytes]:
         """Raises Corrupt for a file that is damaged or gone."""
-        content = self._files.read(self._path(batch))[_HEAD_END:] if self._files.exists(self._path(batch)) else b""
+        content = self._directory.read(_name(batch))[_HEAD_END:]
         if content != _checked(content[_CRC_BYTES:]):
-            raise Corrupt("audit.spool_damaged", f"{self._path(batch)} is damaged")
+            raise Corrupt("audit.spool_damaged", f"{self._directory.path / _name(batch)} is damaged")
         return split_events(content[_CRC_BYTES:])
 
     def remove(self, batch: Batch) -> None:
-        if self._files.exists(self._path(batch)):
-            self._files.remove(self._path(batch))
+        self._directory.remove(_name(batch))
 
     def _described(self, stream: int, number: int, now_ms: int) -> Batch:
         batch = Batch(stream=stream, number=number, since_ms=now_ms, closed=True, saved=True)
-        head = b""
-        with suppress(StorageFailed), closing(self._files.open(self._path(batch), writable=False)) as file:
+        head, path = b"", self._directory.path / _name(batch)
+        with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as file:
             batch.size = file.size()
             head = file.read_at(0, _HEAD_END)
         if len(head) == _HEAD_END and head == _checked(head[_CRC_BYTES:]):
             _, batch.count, batch.since_ms = _HEAD.unpack_from(head, _CRC_BYTES)
         return batch
 
-    def _path(self, batch: Batch) -> Path:
-        return self._directory / f"{batch.stream:016x}.{batch.number:012}"
+
+def _name(batch: Batch) -> str:
+    return f"{batch.stream:016x}.{batch.number:012}"
 
 
 def _checked(content: bytes) -> bytes:

@@ -14,7 +14,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.links import name_of
 from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
-from dwd.features.diagnosis.installation import LOOK_SECONDS, Installation
+from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
 from dwd.features.diagnosis.stacks import stacks
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -47,8 +47,7 @@ async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Pi
 async def _machine(context: FeatureContext) -> bytes:
     peers = neighbours(context, CALLED_MAX)
     machine, errors = await asyncio.gather(
-        context.get(Installation).examine(context.clock),
-        asyncio.gather(*(_why_unreached(context, row) for row in peers)),
+        examiner(context).examine(context.clock), asyncio.gather(*(_why_unreached(context, row) for row in peers))
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}

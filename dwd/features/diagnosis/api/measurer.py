@@ -17,10 +17,11 @@ from dwd.features.diagnosis import benchmarks
 from dwd.features.diagnosis.api.peers import neighbours, ping, stub_of
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.core.normal import Figure, Part
-from dwd.features.diagnosis.installation import Installation
+from dwd.features.diagnosis.installation import examiner
 from dwd.meta.core.control.records.commands import ListRecords, SetRecord
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.config.installation import Installation
 
 PART_SECONDS = 20.0
 """No further target is begun after this."""
@@ -72,7 +73,7 @@ class Measurer:
 
     def _trials(self, part: Part) -> Mapping[str, Trial]:
         context = self._context
-        own, run = context.get(Installation), partial(context.get(Installation).probes.run, seconds=TARGET_SECONDS)
+        own, run = context.get(Installation), partial(examiner(context).probes.run, seconds=TARGET_SECONDS)
         match part:
             case Part.DISK:
                 return {

@@ -20,15 +20,9 @@ from dwd.blocks.placement.core.choice import choose
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
-from dwd.features.alerting.engine.core.outbox import dead_letters
-from dwd.features.alerting.wiring import alert_service
-from dwd.features.backup.api.backups import policy_infos
-from dwd.features.backup.wiring import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.bundle_files import MACHINE, bundle_file
 from dwd.features.diagnosis.core.facts import (
-    Alerting,
-    Backup,
     Bucket,
     Certificate,
     ClosedPort,
@@ -39,12 +33,9 @@ from dwd.features.diagnosis.core.facts import (
     MissedGoal,
     Node,
     Source,
-    Upgrade,
     Worker,
 )
 from dwd.features.diagnosis.core.machine import Machine
-from dwd.features.upgrade.core.status import Waits
-from dwd.features.upgrade.progress import upgrade_progress
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import NodeRow, Standing
 from dwd.pb.admin.v1 import admin_pb2
@@ -221,19 +212,9 @@ async def control(context: FeatureContext) -> Addition:
     )
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
-    upgrade, federation = _upgrade(context), view.federation()
+    federation = view.federation()
     regions = () if federation is None else tuple(one.name for one in federation.charter.members())
-    return lambda facts: replace(
-        facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, upgrade=upgrade, regions=regions
-    )
-
-
-def _upgrade(context: FeatureContext) -> Upgrade | None:
-    found = upgrade_progress(context.meta, context.clock)
-    if found.waits is Waits.NOTHING:
-        return None
-    halted, unfinalized = found.waits is Waits.OPERATOR, found.waits is Waits.FINALIZING
-    return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
+    return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, regions=regions)
 
 
 async def goals(context: FeatureContext) -> Addition:
@@ -253,26 +234,6 @@ async def goals(context: FeatureContext) -> Addition:
     return lambda facts: replace(facts, missed_goals=tuple(missed))
 
 
-async def backups(context: FeatureContext) -> Addition:
-    told = tuple(
-        Backup(
-            name=one.name,
-            bucket=one.settings.bucket,
-            automatic=bool(one.settings.schedule) or one.settings.continuous,
-            alarms=tuple(one.alarms),
-        )
-        for one in await policy_infos(dr_context(context))
-    )
-    return lambda facts: replace(facts, backups=told)
-
-
-async def alerts(context: FeatureContext) -> Addition:
-    look = await alert_service(context).look(nearby=True)
-    dead = dead_letters(look.ledger.deliveries.values())
-    told = Alerting(channels=len(look.scene.channels), unheard=look.unheard_rules(), dead_letters=dead)
-    return lambda facts: replace(facts, alerting=told)
-
-
-def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[Source, str]:
+def _with_silent(context: FeatureContext, facts: Facts, source: Source, heard: set[str]) -> Mapping[str, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in heard)
     return {**facts.missing, source: f"{first_few(silent)} told nothing"} if silent else facts.missing

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from enum import IntEnum
+from typing import Any
 
-from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.features.diagnosis.core.facts import Facts
 
 
 class Severity(IntEnum):
@@ -35,12 +36,22 @@ class Check:
     name: str
     fault: str
     consequence: str
-    needs: tuple[Source, ...]
+    needs: tuple[str, ...]
     look: Callable[[Facts], Iterable[DoctorFinding]]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeatureChecks:
+    """The checks of one feature. They are listed behind the check named `after`, or else at the end."""
+
+    checks: tuple[Check, ...]
+    after: str = ""
+    sources: Mapping[str, Callable[[Any], Awaitable[object]]] = field(default_factory=dict)
+    """Each takes the node's context. Its result is put into `Facts.of_features`, under the same name."""
+
+
 def check(
-    name: str, fault: str, consequence: str, *needs: Source
+    name: str, fault: str, consequence: str, *needs: str
 ) -> Callable[[Callable[[Facts], Iterable[DoctorFinding]]], Check]:
     """Makes a check of the function that looks for its fault."""
     return lambda look: Check(name=name, fault=fault, consequence=consequence, needs=needs, look=look)

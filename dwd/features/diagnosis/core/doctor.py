@@ -5,14 +5,15 @@ Invariant: a check passes only if all the facts it needs were there.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
-from dwd.features.diagnosis.core.check import Check, DoctorFinding
-from dwd.features.diagnosis.core.checks import alerts, data, disks, fast_paths, nodes, quorums, resources, security
+from dwd.features.diagnosis.core.check import Check, DoctorFinding, FeatureChecks
+from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, quorums, resources, security
 from dwd.features.diagnosis.core.facts import Facts
 
-CHECKS: tuple[Check, ...] = tuple(
-    one for part in (nodes, quorums, resources, disks, fast_paths, data, security, alerts) for one in part.CHECKS
+_BUILT_IN: tuple[Check, ...] = tuple(
+    one for part in (nodes, quorums, resources, disks, fast_paths, data, security) for one in part.CHECKS
 )
 FINDINGS_MAX = 100
 """The most that are kept of one check."""
@@ -34,9 +35,18 @@ class Result:
         return "incomplete" if self.missing else "passed"
 
 
-def examine(facts: Facts) -> list[Result]:
+def all_checks(added: Iterable[FeatureChecks]) -> list[Check]:
+    """Returns the built-in checks and those of the features, in the order in which they are listed."""
+    checks = list(_BUILT_IN)
+    for feature in added:
+        at = next((index for index, check in enumerate(checks, 1) if check.name == feature.after), len(checks))
+        checks[at:at] = feature.checks
+    return checks
+
+
+def examine(facts: Facts, checks: Iterable[Check]) -> list[Result]:
     """Returns a result for each check, the gravest first."""
-    results = [_run(check, facts) for check in CHECKS]
+    results = [_run(check, facts) for check in checks]
     return sorted(results, key=lambda result: -result.findings[0].severity if result.findings else 0)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import Any
 
 from dwd.features.diagnosis.core.machine import Machine
 
@@ -18,9 +19,7 @@ class Source(StrEnum):
     DEVICES = "devices"
     WORKERS = "workers"
     CONTROL = "control"
-    BACKUPS = "backups"
     GOALS = "goals"
-    ALERTS = "alerts"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,16 +101,6 @@ class Job:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Backup:
-    """A policy. An empty `bucket` stands for the whole cluster."""
-
-    name: str
-    bucket: str = ""
-    automatic: bool = True
-    alarms: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class Certificate:
     """`kind` is "node", "authority" or "operator"."""
 
@@ -130,26 +119,6 @@ class ClosedPort:
     listener: str
     address: str
     error: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Alerting:
-    """Who would hear of an alert."""
-
-    channels: int = 0
-    unheard: tuple[str, ...] = ()
-    """The critical rules whose alerts no channel would be sent."""
-    dead_letters: Mapping[str, int] = field(default_factory=dict)
-    """By channel."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Upgrade:
-    """An upgrade that is not over."""
-
-    summary: str
-    halted: bool = False
-    unfinalized: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,9 +142,8 @@ class Facts:
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """Since when a layout waits for an operator; 0 where none does."""
-    backups: tuple[Backup, ...] = ()
-    alerting: Alerting | None = None
-    upgrade: Upgrade | None = None
+    of_features: Mapping[str, Any] = field(default_factory=dict)
+    """The results of the sources that features add. A source that failed has no entry."""
     regions: tuple[str, ...] = ()
     """The members of the federation, witnesses among them."""
-    missing: Mapping[Source, str] = field(default_factory=dict)
+    missing: Mapping[str, str] = field(default_factory=dict)

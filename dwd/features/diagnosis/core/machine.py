@@ -7,24 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
 
-
-class Fallback(StrEnum):
-    """Names a fast path that is off. Fields hold it as text, because a later release may know more of them."""
-
-    CACHED_READS = "RWF_NOWAIT"
-    FALLOCATE = "fallocate"
-    REFLINKS = "reflink"
-    DROP_CACHE = "posix_fadvise"
-    GATHERED_WRITES = "pwritev"
-    ERASURE_CODING = "ISA-L"
-    CRC32C = "native CRC32C"
-    CRC64 = "native CRC64"
-    PROTOBUF = "native protobuf"
-    MALLOC_TRIM = "malloc_trim"
-    TCP_INFO = "TCP_INFO"
-    LANDLOCK = "Landlock"
+from dwd.base.machine import Listener
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,21 +30,6 @@ class Disk:
     error: str = ""
     """Why the disk could not be examined."""
     fallbacks: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Listener:
-    """An HTTP listener. `name` is its key in `[listen]`."""
-
-    name: str
-    address: str
-    loopback: bool
-    encrypted: bool
-    """It has a certificate, or is declared to stand behind a proxy that has one."""
-    certificate: str = ""
-    """The path of its certificate."""
-    begins_unix_ms: int = 0
-    ends_unix_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

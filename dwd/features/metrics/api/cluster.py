@@ -28,6 +28,7 @@ from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.observability.query import Answer, Query, Series, Span
 from dwd.runtime.turns import in_turns
 
+SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
 """A node that failed last time gets so long to show that it is back, before it is asked and waited for."""
 MERGE_SECONDS = 0.1

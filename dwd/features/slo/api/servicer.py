@@ -23,8 +23,9 @@ from dwd.features.slo.api.messages import (
 )
 from dwd.features.slo.core.budgets import below_target, unmeasured
 from dwd.features.slo.core.openslo import read_objectives
-from dwd.features.slo.months import MonthlyReports, rendered
+from dwd.features.slo.months import MonthlyReports
 from dwd.features.slo.reader import SloReader
+from dwd.features.slo.rendering import rendered
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.slo_counters.table import VERSION
 from dwd.net.rpc.guard import peer_of
@@ -39,15 +40,15 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
 
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
-        self._ledger, self._months = SloReader(context.meta, context.clock), MonthlyReports(context.meta, context.clock)
+        self._reader, self._months = SloReader(context.meta, context.clock), MonthlyReports(context.meta, context.clock)
         self._admission = Admission(context.meta, context.clock)
 
     async def ListObjectives(self, request: pb.ListObjectivesRequest, context: Context) -> pb.ListObjectivesReply:
-        return pb.ListObjectivesReply(objectives=map(objective_message, await self._ledger.catalogue.current()))
+        return pb.ListObjectivesReply(objectives=map(objective_message, await self._reader.catalogue.current()))
 
     async def ApplyObjectives(self, request: pb.ApplyObjectivesRequest, context: Context) -> pb.ApplyObjectivesReply:
         objectives = await asyncio.to_thread(read_objectives, request.openslo)
-        found = await self._ledger.catalogue.apply(objectives, by=str(peer_of(context)), dry_run=request.dry_run)
+        found = await self._reader.catalogue.apply(objectives, by=str(peer_of(context)), dry_run=request.dry_run)
         return pb.ApplyObjectivesReply(
             added=map(objective_message, found.added),
             changed=map(objective_message, found.changed),
@@ -55,16 +56,16 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         )
 
     async def GetSloStatus(self, request: pb.GetSloStatusRequest, context: Context) -> pb.SloStatus:
-        ledger, notes = self._ledger, list(self._doubts())
+        reader, notes = self._reader, list(self._doubts())
         if request.month:
             report = await self._months.report(request.month)
             period, standings, maintenance = report.period, report.standings, report.maintenance
             running = report.running
         else:
-            period, running = ledger.rolling(), True
+            period, running = reader.rolling(), True
             standings, maintenance = (
-                await ledger.standings(ledger.catalogue.known(), period),
-                ledger.maintenance(period),
+                await reader.standings(reader.catalogue.known(), period),
+                reader.maintenance(period),
             )
             if blocker := self._admission.blocker(standings):
                 notes.append(f"Rebalancing and risky jobs wait for {blocker}.")
@@ -79,16 +80,16 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         )
 
     async def ExplainObjective(self, request: pb.ExplainObjectiveRequest, context: Context) -> pb.ObjectiveExplanation:
-        ledger = self._ledger
+        reader = self._reader
         if request.month:
             report = await self._months.report(request.month)
             objective = _named(request.name, (one.objective for one in report.standings))
             found = next(one for one in report.explanations if one.standing.objective is objective)
             period, maintenance, running = report.period, report.maintenance, report.running
         else:
-            period, running = ledger.rolling(), True
-            (standing,) = await ledger.standings([_named(request.name, ledger.catalogue.known())], period)
-            found, maintenance = await ledger.explain(standing, period), ledger.maintenance(period)
+            period, running = reader.rolling(), True
+            (standing,) = await reader.standings([_named(request.name, reader.catalogue.known())], period)
+            found, maintenance = await reader.explain(standing, period), reader.maintenance(period)
         message = explanation_message(found, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
         message.notes.extend(self._doubts() if running else ())

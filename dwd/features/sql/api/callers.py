@@ -10,7 +10,7 @@ from dwd.net.middleware.current import served
 from dwd.net.pki.peers import Peer
 
 
-def operator_asker(context: FeatureContext, peer: Peer) -> Requester:
+def operator_requester(context: FeatureContext, peer: Peer) -> Requester:
     """Must be called in the handler before its first yield. Raises PermissionDenied if the peer is not an operator."""
     role = context.role_of(peer)
 

@@ -9,10 +9,10 @@ from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.blocks.healing.repair_log import LIMIT_MAX, RepairState
 from dwd.features.context import FeatureContext
+from dwd.features.sql.core.errors import silent
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import holds
 from dwd.features.sql.core.scans import Scan
-from dwd.features.sql.tables.nodes import silent
 from dwd.objects.context import upgrade_under_way
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc

@@ -17,7 +17,7 @@ from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import NodeId
 from dwd.base.units import first_few
 from dwd.features.context import FeatureContext
-from dwd.features.sql.api.callers import operator_asker
+from dwd.features.sql.api.callers import operator_requester
 from dwd.features.sql.api.statements import replies_of, statement_of
 from dwd.features.sql.service.history import Entry
 from dwd.features.sql.service.queries import HISTORY_MAX, QueryService
@@ -43,8 +43,10 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
         self._context, self._queries = context, queries
 
     async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
-        asker = operator_asker(self._context, peer_of(context))
-        replies = self._queries.messages(asker, statement_of(request), lambda part: replies_of(part, asker.request.id))
+        requester = operator_requester(self._context, peer_of(context))
+        replies = self._queries.messages(
+            requester, statement_of(request), lambda part: replies_of(part, requester.request.id)
+        )
         async with aclosing(replies):
             async for reply in replies:
                 yield reply

@@ -10,14 +10,14 @@ import grpc
 
 from dwd.base.sql_text import identifier
 from dwd.features.context import FeatureContext
-from dwd.features.sql.api.callers import operator_asker
+from dwd.features.sql.api.callers import operator_requester
 from dwd.features.sql.core.answers import Column, Head
 from dwd.features.sql.core.catalogue import View
 from dwd.features.sql.core.statements import Mode, Statement
-from dwd.features.sql.core.tables import TABLES
 from dwd.features.sql.core.view_options import option_text
 from dwd.features.sql.files.views import KeptView, Views, new_view
 from dwd.features.sql.ports import Queries, Requester
+from dwd.features.sql.tables.system_tables import all_tables
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import sql_views_pb2 as pb
 from dwd.pb.admin.v1 import sql_views_pb2_grpc
@@ -32,33 +32,33 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
         self._context, self._queries = context, queries
 
     async def CreateView(self, request: pb.CreateViewRequest, context: Context) -> pb.SqlView:
-        asker, taken = operator_asker(self._context, peer_of(context)), {table.name for table in TABLES}
+        requester, taken = operator_requester(self._context, peer_of(context)), {table.name for table in all_tables()}
         view = new_view(
             request.name, request.pattern, request.format, request.comment, taken=taken, options=request.options
         )
         if self._views.tells_columns(view):
-            view = replace(view, columns=await self._columns(asker, view))
-        kept = await self._views.create(view, replacing=request.replace, by=asker.request.who)
+            view = replace(view, columns=await self._columns(requester, view))
+        kept = await self._views.create(view, replacing=request.replace, by=requester.request.who)
         return _info(kept, kept.view.columns)
 
     async def ListViews(self, request: pb.ListViewsRequest, context: Context) -> pb.ListViewsReply:
         return pb.ListViewsReply(views=[_info(kept, ()) for kept in await self._views.all()])
 
     async def GetView(self, request: pb.GetViewRequest, context: Context) -> pb.SqlView:
-        asker, kept = operator_asker(self._context, peer_of(context)), await self._views.find(request.name)
-        return _info(kept, (await self._views.as_seen(asker, kept.view)).columns)
+        requester, kept = operator_requester(self._context, peer_of(context)), await self._views.find(request.name)
+        return _info(kept, (await self._views.as_seen(requester, kept.view)).columns)
 
     async def DropView(self, request: pb.DropViewRequest, context: Context) -> pb.DropViewReply:
         await self._views.drop(request.name, by=str(peer_of(context)))
         return pb.DropViewReply()
 
-    async def _columns(self, asker: Requester, view: View) -> tuple[Column, ...]:
+    async def _columns(self, requester: Requester, view: View) -> tuple[Column, ...]:
         values = (view.pattern, view.format, *(value for _, value in view.options))
         parameters = {str(number): value for number, value in enumerate(values, 1)}
         options = "".join(f", {identifier(name)} => ?" for name, _ in view.options)
         text = f"FROM read(?, format => ?{options})"
         statement = Statement(text=text, parameters=parameters, mode=Mode.DESCRIBE)
-        async with self._queries.run(asker, statement) as parts:
+        async with self._queries.run(requester, statement) as parts:
             (head,) = [part async for part in parts if isinstance(part, Head)]
         return head.columns
 

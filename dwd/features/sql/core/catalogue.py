@@ -17,6 +17,8 @@ class Table:
     name: str
     columns: tuple[Column, ...]
     comment: str = ""
+    pushed_down: tuple[str, ...] = ()
+    """The columns whose conditions narrow the scan."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,6 +7,7 @@ Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum
 
 from dwd.base.errors import (
@@ -27,7 +28,7 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.units import format_bytes
+from dwd.base.units import first_few, format_bytes
 
 INTERNAL_STATE = "XX000"
 
@@ -167,3 +168,9 @@ def stale_table(table: str, verb: str) -> Unavailable:
     """A result has no place for a warning, so a table that may lack its newest rows is refused."""
     message = f"the table {table} may lack its newest rows, because its group has no quorum"
     return Unavailable("sql.stale_table", message, hint=f"`{verb}` shows what this node has, and says how old it is")
+
+
+def silent(nodes: Sequence[str]) -> Unavailable:
+    """Refuses a table whose rows lie on silent nodes. A sum without their rows would look like one over all nodes."""
+    hint = f"start them, or go without their rows: add node <> '{nodes[0]}'"
+    return Unavailable("sql.node_silent", f"rows lie on nodes that do not answer: {first_few(nodes)}", hint=hint)

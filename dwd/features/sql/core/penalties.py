@@ -46,7 +46,7 @@ class Penalties:
         return len(self._scores)
 
     def fail(self, user: str, address: str, now: float, *, allowed: int, weight: int = 1) -> None:
-        """Counts a query that failed through its asker's fault."""
+        """Counts a query that failed through its caller's fault."""
         for name, free in _names(user, address, allowed):
             score = self._scores.pop(name, None) or _Score(zero_at=now, started_at=now)
             score.zero_at = now + FORGIVEN_SECONDS * min(score.value(now) + weight, free + EXCESS_MAX)

@@ -7,15 +7,15 @@ again. Nothing in it grants a right.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.errors import Failure
+from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import ALL, Range, Ranges, time_of, united
-from dwd.features.sql.core.tables import NARROWING
 
 CASES_MAX = 16
 RANGES_MAX = 512
@@ -67,6 +67,17 @@ def may_be_bucket(name: str) -> bool:
     return name.isascii() and 0 < len(name) <= BUCKET_CHARACTERS_MAX
 
 
+@dataclass(frozen=True, slots=True)
+class OperatorTable:
+    """A system table that only operators may scan."""
+
+    table: Table
+    method: str
+    """A scan is authorized and audited as a call of this method of the admin API, such as "Events/ListEvents"."""
+    rows: Callable[[Any, Scan], AsyncGenerator[Iterable[Row], None]]
+    """Takes the node's context, and yields batches of rows."""
+
+
 def encode_scan(scan: Scan) -> bytes:
     cases = [
         {column: [[first.hex(), end.hex()] for first, end in ranges] for column, ranges in case.items()}
@@ -79,12 +90,13 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
     """Takes any bytes. Raises a DwError unless they ask for columns of one of these tables, within the bounds."""
     try:
         name, columns, cases, named, distinct = json.loads(request)
-        known = {column.name for column in {table.name: table for table in tables}[name].columns}
+        table = {one.name: one for one in tables}[name]
+        known = {column.name for column in table.columns}
         if (
             0 < len(columns) == len(known.intersection(columns))
             and len(cases) <= CASES_MAX
             and count_ranges(cases) <= RANGES_MAX
-            and all(column in NARROWING[name] for case in cases for column in case)
+            and all(column in table.pushed_down for case in cases for column in case)
             and len(named) <= NAMED_MAX
             and all(map(may_be_bucket, named))
         ):

@@ -1,8 +1,6 @@
-"""The system tables and their columns. docs/sql-tables.md is made from this module."""
+"""The built-in system tables and their columns. Features add more through `dwd.features.sql.points`."""
 
 from __future__ import annotations
-
-from collections.abc import Mapping
 
 from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import Table
@@ -11,9 +9,10 @@ TEXT, INTEGER, NUMBER, TRUTH = "VARCHAR", "BIGINT", "DOUBLE", "BOOLEAN"
 TIME, LIST, MAP = "TIMESTAMP WITH TIME ZONE", "VARCHAR[]", "MAP(VARCHAR, VARCHAR)"
 
 
-def _table(name: str, comment: str, *columns: tuple[str, str, str]) -> Table:
+def table(name: str, comment: str, *columns: tuple[str, str, str], pushed_down: tuple[str, ...] = ()) -> Table:
+    """Declares a table. Each column is a name, a type and a comment."""
     made = tuple(Column(name=column, type=kind, comment=words) for column, kind, words in columns)
-    return Table(name=name, columns=made, comment=comment)
+    return Table(name=name, columns=made, comment=comment, pushed_down=pushed_down)
 
 
 _NAMES = (
@@ -35,16 +34,23 @@ _FACTS = (
     ("encryption", TEXT, "Who holds the key: none, cluster, named-key or customer-key."),
 )
 
-OBJECTS = _table("objects", "The objects that a listing shows: the latest version of each key.", *_NAMES, *_FACTS)
-OBJECT_VERSIONS = _table(
+OBJECTS = table(
+    "objects",
+    "The objects that a listing shows: the latest version of each key.",
+    *_NAMES,
+    *_FACTS,
+    pushed_down=("bucket", "key", "prefix"),
+)
+OBJECT_VERSIONS = table(
     "object_versions",
     "All versions and delete markers. Of a marker, `modified` is the only fact that is not NULL.",
     *_NAMES,
     ("is_latest", TRUTH, "No version of the key is newer."),
     ("is_delete_marker", TRUTH, "It marks a deletion, and has no content."),
     *_FACTS,
+    pushed_down=("bucket", "key", "prefix"),
 )
-BUCKETS = _table(
+BUCKETS = table(
     "buckets",
     "The buckets that a listing of buckets shows.",
     ("name", TEXT, "The bucket."),
@@ -58,8 +64,9 @@ BUCKETS = _table(
     ("stored_size", INTEGER, "The bytes of its blocks after compression, before they are coded."),
     ("profile", TEXT, "How its blocks are coded, such as rs-4-2 or auto."),
     ("compression", INTEGER, "The level of zstd; 0 is off."),
+    pushed_down=("name",),
 )
-EVENTS = _table(
+EVENTS = table(
     "events",
     "The history of the cluster, as `dwctl events` shows it.",
     ("id", TEXT, "The name of the event."),
@@ -70,67 +77,9 @@ EVENTS = _table(
     ("about", LIST, "Its subjects, such as node/n2 and bucket/photos."),
     ("cause", TEXT, "The id of the event that led to it, or NULL."),
     ("who", TEXT, "Who asked for it, or NULL."),
+    pushed_down=("time",),
 )
-AUDIT = _table(
-    "audit",
-    "The audit trail, with its sealed records. A text that does not apply is NULL.",
-    ("sequence", INTEGER, "The number of the record in the chain."),
-    ("time", TIME, "When it happened, by the clock of the node that saw it."),
-    ("node", TEXT, "The name of that node, or its id once it has left."),
-    ("kind", TEXT, "Such as admin, sign-in, read or write."),
-    ("outcome", TEXT, "ok, refused, failed or begun."),
-    ("action", TEXT, "Such as s3:PutObject."),
-    ("door", TEXT, "How the request came, such as s3 or rest."),
-    ("who", TEXT, "Such as user/alice or operator/bob."),
-    ("credential", TEXT, "The id of the access key, token or session."),
-    ("certificate", TEXT, "The hash of an operator's public key."),
-    ("address", TEXT, "The caller's IP address."),
-    ("bucket", TEXT, "The bucket that was acted on."),
-    ("target", TEXT, "The key, or the name of whatever else was acted on."),
-    ("request_id", TEXT, "Records of one request share it."),
-    ("code", TEXT, "The code of the error."),
-    ("purpose", TEXT, "Why protected data was used."),
-    ("before", TEXT, "The setting or the policy before a change."),
-    ("after", TEXT, "The same after the change."),
-    ("detail", TEXT, "What else the door has told."),
-    ("hash", TEXT, "The hash of the record, in hex."),
-)
-METRICS = _table(
-    "metrics",
-    "The history of metrics. Each series has a row a minute for 14 days, and a row an hour before that.",
-    ("time", TIME, "The end of the minute or the hour."),
-    ("name", TEXT, "The metric, as `dwctl metrics list` names it."),
-    ("node", TEXT, "The name of the node that recorded it."),
-    ("labels", MAP, "The other labels of the series."),
-    ("kind", TEXT, "counter, gauge or histogram."),
-    ("seconds", INTEGER, "The length of the row's time: 60 or 3600."),
-    ("value", NUMBER, "The mean of a gauge or a histogram, and the rate per second of a counter."),
-    ("increase", NUMBER, "What a counter gained, or how many values a histogram recorded."),
-    ("min", NUMBER, "The least value of a gauge."),
-    ("max", NUMBER, "The greatest value of a gauge."),
-    ("p50", NUMBER, "The median of a histogram."),
-    ("p99", NUMBER, "The 99th percentile of a histogram."),
-)
-SLO = _table(
-    "slo",
-    "How each objective stands over the last 30 days, as `dwctl slo status` shows it. NULL means no data.",
-    ("name", TEXT, "The objective."),
-    ("indicator", TEXT, "What it measures."),
-    ("bucket", TEXT, "Its bucket, or NULL for the whole cluster."),
-    ("promise", TEXT, "The objective as a sentence."),
-    ("state", TEXT, "ok, burning, low, exhausted or no data."),
-    ("target", NUMBER, "The share that has to be good."),
-    ("attained", NUMBER, "The share that was good."),
-    ("total", NUMBER, "How much was counted."),
-    ("bad", NUMBER, "How much of that was bad."),
-    ("budget_left", NUMBER, "The share of the error budget that is left. It is below 0 when overspent."),
-    ("burn_5m", NUMBER, "The burn rate over 5 minutes. At 1, the budget lasts exactly the 30 days."),
-    ("burn_30m", NUMBER, "The burn rate over 30 minutes."),
-    ("burn_1h", NUMBER, "The burn rate over an hour."),
-    ("burn_6h", NUMBER, "The burn rate over 6 hours."),
-    ("burn_3d", NUMBER, "The burn rate over 3 days."),
-)
-LEDGER = _table(
+LEDGER = table(
     "ledger",
     "The repairs and moves of blocks that each node remembers, as `dwctl heal list` shows them.",
     ("time", TIME, "When the attempt ended."),
@@ -151,17 +100,5 @@ LEDGER = _table(
     ("waited_ms", INTEGER, "How long the block had needed it."),
     ("took_ms", INTEGER, "How long the attempt took."),
     ("tries", INTEGER, "How many attempts were in vain."),
+    pushed_down=("time", "node", "bucket", "state"),
 )
-TABLES = (OBJECTS, OBJECT_VERSIONS, BUCKETS, EVENTS, AUDIT, METRICS, SLO, LEDGER)
-
-NARROWING: Mapping[str, tuple[str, ...]] = {
-    OBJECTS.name: ("bucket", "key", "prefix"),
-    OBJECT_VERSIONS.name: ("bucket", "key", "prefix"),
-    BUCKETS.name: ("name",),
-    EVENTS.name: ("time",),
-    AUDIT.name: ("time", "kind", "outcome", "action", "who", "credential", "address", "bucket", "request_id"),
-    METRICS.name: ("time", "name", "node"),
-    SLO.name: (),
-    LEDGER.name: ("time", "node", "bucket", "state"),
-}
-"""The columns whose conditions are pushed down to the scan."""

@@ -36,16 +36,16 @@ class ObjectAccess:
     """Counts a request against a user's rate at the S3 door. Raises Busy with the field `retry_after_seconds`."""
 
     @asynccontextmanager
-    async def listing(self, asker: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
+    async def listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
         """Yields the pages of keys that may match. They are one request, whose record is made when the context ends."""
-        async with self.middleware.passing(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
-            asker.require(Need.LOOK, glob.bucket, glob.prefix)
-            yield self._pages(asker, glob)
-        asker.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, asker, glob))
+        async with self.middleware.passing(_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)):
+            requester.require(Need.LOOK, glob.bucket, glob.prefix)
+            yield self._pages(requester, glob)
+        requester.remember((LIST_FILES, glob.bucket, glob.prefix), partial(self._list_again, requester, glob))
 
-    async def _list_again(self, asker: Requester, glob: Glob) -> None:
-        await self.middleware.admit(_request(asker, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
-        caller = caller_of(asker, self.clock, listing_parameters(glob))
+    async def _list_again(self, requester: Requester, glob: Glob) -> None:
+        await self.middleware.admit(_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix))
+        caller = caller_of(requester, self.clock, listing_parameters(glob))
         await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._deadline())
 
     async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
@@ -61,31 +61,31 @@ class ObjectAccess:
                 found += [info.key for info in page.objects]
         return found
 
-    async def open(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
+    async def open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         """Returns the reader once the record of the access is as durable as the bucket demands."""
-        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        request = _request(requester, READ_FILE, Effect.READ, bucket, key)
         async with self.middleware.passing(request):
-            await self._wait_for_rate(asker)
-            reader = await self._open(asker, bucket, key)
+            await self._wait_for_rate(requester)
+            reader = await self._open(requester, bucket, key)
             request.size, request.version = reader.info.size, reader.info.version
-        asker.remember((READ_FILE, bucket, key), partial(self.open_again, asker, bucket, key))
+        requester.remember((READ_FILE, bucket, key), partial(self.open_again, requester, bucket, key))
         return reader
 
-    async def open_again(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
+    async def open_again(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
         """Judges the access anew. It has its record already, so only a failure is recorded."""
-        request = _request(asker, READ_FILE, Effect.READ, bucket, key)
+        request = _request(requester, READ_FILE, Effect.READ, bucket, key)
         try:
             await self.middleware.admit(request)
-            return await self._open(asker, bucket, key)
+            return await self._open(requester, bucket, key)
         except DwError as error:
             request.fail(error)
             self.middleware.finish(request)
             raise
 
-    async def _open(self, asker: Requester, bucket: str, key: str) -> ObjectReader:
-        asker.require(Need.READ, bucket, key)
+    async def _open(self, requester: Requester, bucket: str, key: str) -> ObjectReader:
+        requester.require(Need.READ, bucket, key)
         try:
-            return await self.objects.open(caller_of(asker, self.clock), bucket, key, deadline=self._deadline())
+            return await self.objects.open(caller_of(requester, self.clock), bucket, key, deadline=self._deadline())
         except PermissionDenied as error:  # a query has many files, so the error must say which
             raise PermissionDenied(error.code, f"{bucket}/{key}: {error.message}", hint=error.hint) from None
         except InvalidArgument as error:
@@ -94,22 +94,22 @@ class ObjectAccess:
             message = f"{bucket}/{key} is encrypted with a key of its owner (SSE-C), and a query cannot bring one"
             raise Failure.NOT_SUPPORTED.error(message, hint="copy it with the key, or leave it out") from None
 
-    async def _pages(self, asker: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
+    async def _pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
         wanted = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
         while True:
-            await self._wait_for_rate(asker)
-            caller = caller_of(asker, self.clock, listing_parameters(glob))
+            await self._wait_for_rate(requester)
+            caller = caller_of(requester, self.clock, listing_parameters(glob))
             page = await self.objects.list(caller, wanted, deadline=self._deadline())
             yield page
             if not page.truncated:
                 return
             wanted = replace(wanted, after=page.next_after)
 
-    async def _wait_for_rate(self, asker: Requester) -> None:
+    async def _wait_for_rate(self, requester: Requester) -> None:
         """Waits as an S3 client would that is told to slow down. The query's time-out ends the wait."""
-        while asker.caller.user:
+        while requester.caller.user:
             try:
-                await self.keep_rate(asker.caller.user)
+                await self.keep_rate(requester.caller.user)
             except Busy as error:
                 await asyncio.sleep(float(error.fields["retry_after_seconds"]))
             else:
@@ -119,12 +119,14 @@ class ObjectAccess:
         return self.clock.monotonic() + STEP_SECONDS
 
 
-def caller_of(asker: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
+def caller_of(requester: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
     """Returns the caller as policies must see them now.
 
     Conditions such as s3:prefix are judged by the parameters of this access, never by those of the query's own URL.
     """
-    return replace(asker.caller, facts=replace(asker.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms()))
+    return replace(
+        requester.caller, facts=replace(requester.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms())
+    )
 
 
 def listing_parameters(glob: Glob) -> Mapping[str, str]:
@@ -132,7 +134,7 @@ def listing_parameters(glob: Glob) -> Mapping[str, str]:
     return {"prefix": glob.prefix} if glob.deep else {"prefix": glob.prefix, "delimiter": "/"}
 
 
-def _request(asker: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
-    request = asker.request.part(effect, bucket, key)
+def _request(requester: Requester, action: str, effect: Effect, bucket: str, key: str) -> Request:
+    request = requester.request.part(effect, bucket, key)
     request.action = action
     return request

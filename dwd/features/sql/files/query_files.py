@@ -2,7 +2,7 @@
 
 Invariants:
 * All bytes of a file come from the version that `find` saw. Any other version is an error.
-* No range is begun on a judgement of the asker's rights that is older than JUDGED_SECONDS.
+* No range is begun on a judgement of the caller's rights that is older than JUDGED_SECONDS.
 * A file has one record in the trail, made before its first byte. A file that is found but never read has none.
 """
 
@@ -91,8 +91,8 @@ class _Matches:
 class QueryFiles:
     """Implements `dwd.features.sql.ports.Files`. Its methods also raise what `ObjectAccess` raises."""
 
-    def __init__(self, asker: Requester, access: ObjectAccess, yielding: ReadThrottle, recent: RangeCache) -> None:
-        self._asker, self._access, self._throttle, self._clock = asker, access, yielding, access.clock
+    def __init__(self, requester: Requester, access: ObjectAccess, throttle: ReadThrottle, recent: RangeCache) -> None:
+        self._requester, self._access, self._throttle, self._clock = requester, access, throttle, access.clock
         self._recent = recent
         self._pinned: dict[str, _Pinned] = {}
         self._open: dict[_Pinned, tuple[ObjectReader, float]] = {}
@@ -156,7 +156,7 @@ class QueryFiles:
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
             judged_at = self._clock.monotonic()
             try:
-                reader = await self._access.open(self._asker, bucket, key)
+                reader = await self._access.open(self._requester, bucket, key)
             except NotFound as error:
                 raise NotFound(error.code, error.message, hint=error.hint or _FOLDER_HINT) from None
             if key.endswith("/") and not reader.info.size:
@@ -181,7 +181,7 @@ class QueryFiles:
 
     async def _list(self, glob: Glob) -> _Matches:
         matches, logs = _Matches(), self._logs.setdefault(glob.bucket, TableLogs(glob.bucket))
-        async with self._access.listing(self._asker, glob) as pages, aclosing(pages):
+        async with self._access.listing(self._requester, glob) as pages, aclosing(pages):
             async for page in pages:
                 self._count_listed(len(page.objects) + len(page.prefixes))
                 await in_turns(matches.adding(glob, page.objects, logs))
@@ -215,7 +215,7 @@ class QueryFiles:
             bucket, _, key = pinned.file.path.partition("/")
             opening = self._access.open_again if pinned.recorded else self._access.open
             try:
-                reader = await opening(self._asker, bucket, key)
+                reader = await opening(self._requester, bucket, key)
             except NotFound:
                 raise _changed(pinned.file, "deleted") from None
             self._keep(pinned, reader, now)

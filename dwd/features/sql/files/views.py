@@ -158,30 +158,32 @@ class Views:
         if await self._records.remove(name):
             await self._tell("dropped", kept.view, by)
 
-    async def visible(self, asker: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
+    async def visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
         """Returns the views of an asker's catalogue, by this node's copy of control. `in_scope` judges buckets."""
         found = []
         for kept in self._records.known(self._meta.view):
             view, glob = _loaded(kept.value).view, _glob(kept.value.view.pattern)
-            is_theirs = asker.role is not None or not self._has_changed_hands(kept.value)
-            if is_theirs and in_scope(glob.bucket) and await self._may_find(asker, glob):
-                found.append(await self.as_seen(asker, view))
+            is_theirs = requester.role is not None or not self._has_changed_hands(kept.value)
+            if is_theirs and in_scope(glob.bucket) and await self._may_find(requester, glob):
+                found.append(await self.as_seen(requester, view))
             await asyncio.sleep(0)  # policies take time to judge, and nothing above need have waited
         return tuple(found)
 
-    async def as_seen(self, asker: Requester, view: View) -> View:
-        """Takes the columns away where they are not the asker's to see."""
-        told = self.tells_columns(view) and await self._may(asker, Need.READ, _glob(view.pattern), every=True)
+    async def as_seen(self, requester: Requester, view: View) -> View:
+        """Takes the columns away where they are not the caller's to see."""
+        told = self.tells_columns(view) and await self._may(requester, Need.READ, _glob(view.pattern), every=True)
         return view if told else replace(view, columns=())
 
-    async def unreadable(self, asker: Requester, views: Collection[View]) -> list[str]:
-        """Names those of the asker's visible views of which they may read neither the prefix nor the pattern."""
+    async def unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
+        """Names those of the caller's visible views of which they may read neither the prefix nor the pattern."""
         found = []
         for view in views:
             glob = _glob(view.pattern)
             whole = replace(glob, prefix=view.pattern.partition(f"{glob.bucket}/")[2])  # a policy may grant *.csv
             if not (
-                view.columns or await self._may(asker, Need.READ, glob) or await self._may(asker, Need.READ, whole)
+                view.columns
+                or await self._may(requester, Need.READ, glob)
+                or await self._may(requester, Need.READ, whole)
             ):
                 found.append(view.name)
             await asyncio.sleep(0)
@@ -199,17 +201,19 @@ class Views:
             return row is not None and row.owner != kept.owner
         return stamp_ms(row.created) > kept.created_unix_ms
 
-    async def _may_find(self, asker: Requester, glob: Glob) -> bool:
-        return await self._may(asker, Need.LOOK, glob) or (not glob.rest and await self._may(asker, Need.READ, glob))
+    async def _may_find(self, requester: Requester, glob: Glob) -> bool:
+        return await self._may(requester, Need.LOOK, glob) or (
+            not glob.rest and await self._may(requester, Need.READ, glob)
+        )
 
-    async def _may(self, asker: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
+    async def _may(self, requester: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
         """Judges the prefix of the pattern as if it were a key, or `every` key below it. It looks at no object."""
         if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
-            return asker.role is not None and need is Need.LOOK
+            return requester.role is not None and need is Need.LOOK
         listing = need is Need.LOOK
         try:
-            asker.require(need, glob.bucket, glob.prefix)
-            caller = caller_of(asker, self._clock, listing_parameters(glob) if listing else None)
+            requester.require(need, glob.bucket, glob.prefix)
+            caller = caller_of(requester, self._clock, listing_parameters(glob) if listing else None)
             at = await visit(self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS)
             at.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
         except (PermissionDenied, NotFound):

@@ -17,7 +17,7 @@ class Accounts(Protocol):
         """Returns None for a key that is unknown or disabled."""
         ...
 
-    async def asker(self, request: Request, secret: str) -> Requester:
+    async def requester(self, request: Request, secret: str) -> Requester:
         """Returns who has the request's credential now, and names them in the request. Raises Unauthenticated."""
         ...
 

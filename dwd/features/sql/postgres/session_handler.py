@@ -104,7 +104,7 @@ class SessionHandler:
             if self._doubted:
                 self._doubted = False
                 with suppress(Unavailable):  # each query looks again
-                    await self._asker("")
+                    await self._requester("")
                 continue
             # A pool's pings keep a connection open, but they are no sign of a person.
             ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._context.logoff_seconds())
@@ -140,10 +140,10 @@ class SessionHandler:
             if len(self._runs) == RUNS_MAX:
                 return Failure.BUSY.error(f"the session has {RUNS_MAX} unfinished results", hint="close one first")
             try:
-                asker = await self._asker(run.statement.settings.get(PURPOSE, ""))
+                requester = await self._requester(run.statement.settings.get(PURPOSE, ""))
             except DwError as error:
                 return error
-            self._runs[run] = RunningQuery(self._context.queries.run(asker, run.statement))
+            self._runs[run] = RunningQuery(self._context.queries.run(requester, run.statement))
         self._current = self._runs[run]
         if self._cancelled:
             self._current.cancel()
@@ -153,11 +153,11 @@ class SessionHandler:
             await self._runs.pop(run).stop()
         return part
 
-    async def _asker(self, purpose: str) -> Requester:
+    async def _requester(self, purpose: str) -> Requester:
         first = self._visitor.request
         request = first.next(first.action, first.effect)
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
-        return await self._context.accounts.asker(request, self._visitor.secret)
+        return await self._context.accounts.requester(request, self._visitor.secret)
 
     async def _count_steps(self, steps: int) -> None:
         self._steps += steps

@@ -80,7 +80,7 @@ class Authenticator:
         try:
             await self._middleware.screen(request)
             secret, signed = (proof, b"") if isinstance(proof, str) else await self._verify(request.credential, *proof)
-            await self._accounts.asker(request, secret)
+            await self._accounts.requester(request, secret)
         except DwError as error:
             request.fail(error)
             told = self._middleware.masked(request) or error

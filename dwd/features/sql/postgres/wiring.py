@@ -19,7 +19,7 @@ from dwd.features.sql.postgres.ports import PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import SessionContext
 from dwd.features.sql.postgres.sign_in import wrong_password
-from dwd.features.sql.rest.callers import token_asker
+from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.wiring import query_service
 from dwd.meta.core.control.state import Part
 from dwd.net.http.reloading_tls import tls_for
@@ -43,7 +43,7 @@ class KeysAndTokens:
         found = await self._credentials.find(access_key)
         return None if found is None else found.secret
 
-    async def asker(self, request: Request, secret: str) -> Requester:
+    async def requester(self, request: Request, secret: str) -> Requester:
         facts = RequestFacts(address=request.address, tls_version=request.tls_version, unix_ms=self._clock.unix_ms())
         if request.credential.startswith(PREFIX):
             return await self._of_token(request, secret, facts)
@@ -68,7 +68,7 @@ class KeysAndTokens:
         except Unauthenticated as error:
             raise (wrong_password() if error.code == UNKNOWN_TOKEN else error) from None
         request.who, request.role = principal.who, principal.role.name.lower()
-        return token_asker(principal, request, self._tokens)
+        return token_requester(principal, request, self._tokens)
 
 
 @asynccontextmanager

@@ -11,7 +11,7 @@ from dwd.features.sql.ports import Requester
 from dwd.net.middleware.request import Request
 
 
-def token_asker(principal: Principal, request: Request, authenticator: Authenticator) -> Requester:
+def token_requester(principal: Principal, request: Request, authenticator: Authenticator) -> Requester:
     return Requester(
         request=request,
         caller=principal.caller,

@@ -16,7 +16,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.units import MIB, format_bytes, format_duration
 from dwd.features.sql.core.statements import Encoding
 from dwd.features.sql.ports import Queries
-from dwd.features.sql.rest.callers import token_asker
+from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.rest.documents import SqlPage, SqlQuery
 from dwd.features.sql.rest.pages import AGE_SECONDS_MAX, KEPT_SECONDS, RESULT_BYTES_MAX, Pages
 from dwd.features.sql.rest.streams import streamed
@@ -72,17 +72,17 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
 
     async def run(exchange: Exchange) -> Reply:
         kind = _accepted(exchange.head.headers.get("accept") or JSON)
-        wish = await exchange.document(SqlQuery, BODY_BYTES_MAX)
-        if kind == ARROW and wish.mode != "run":
+        options = await exchange.document(SqlQuery, BODY_BYTES_MAX)
+        if kind == ARROW and options.mode != "run":
             raise InvalidArgument("rest.not_acceptable", "Arrow carries only rows", hint=f"accept {JSON}")
-        statement = wish.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
+        statement = options.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
         accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] = {}
-        asker = token_asker(exchange.bearer, exchange.request, authenticator)
-        answer = queries.run(replace(asker, accesses=accesses) if kind == JSON else asker, statement)
+        requester = token_requester(exchange.bearer, exchange.request, authenticator)
+        answer = queries.run(replace(requester, accesses=accesses) if kind == JSON else requester, statement)
         headers = {"Content-Type": kind, **_NO_CACHE}
         if kind == JSON:
             async with answer as parts:
-                page = await pages.first(parts, exchange.request, wish.page_rows, accesses.values())
+                page = await pages.first(parts, exchange.request, options.page_rows, accesses.values())
                 return Reply(headers=headers, body=page)
         stream = streamed(answer, exchange, arrow=kind == ARROW)
         await anext(stream)
@@ -98,8 +98,8 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
 def _accepted(header: str) -> str:
     """Returns the type that the client likes best; of equals, the first that it names. Source: RFC 9110, 12.5.1."""
     weights: dict[str, float] = {}
-    for wish in header.lower().split(","):
-        kind, weight = wish.partition(";")[0].strip(), _WEIGHT.search(wish)
+    for options in header.lower().split(","):
+        kind, weight = options.partition(";")[0].strip(), _WEIGHT.search(options)
         if kind in _OFFERED:
             weights.setdefault(_OFFERED[kind], float(weight[1]) if weight else 1.0)
     if not any(weights.values()):

@@ -133,7 +133,7 @@ class Pages:
             self._drop(spare)
 
     def _stalled(self, new: _Result) -> str | None:
-        """Returns a stalled result of the user who has the most, if that is more than the asker has."""
+        """Returns a stalled result of the user who has the most, if that is more than the caller has."""
         held = Counter[str]()
         for one in self._kept.values():
             held[one.user] += one.size

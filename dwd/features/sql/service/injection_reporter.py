@@ -21,11 +21,11 @@ from dwd.features.intrusion.core.cidr import cidrs_of
 from dwd.features.intrusion.core.detectors import Detector
 from dwd.features.intrusion.core.lockouts import Allowance, Subject, is_allowed
 from dwd.features.intrusion.detection_log import ACTION
-from dwd.features.sql.core.findings import InjectionFinding, Technique
+from dwd.features.sql.core.findings import InjectionFinding
+from dwd.features.sql.startup import SUSPICIOUS
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.events import Proposing, record
 from dwd.net.middleware.request import Request
-from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.worker import Progress
 
 PERIOD_SECONDS = 60.0
@@ -34,13 +34,6 @@ EVENT_KEPT_MS = 15 * 60 * 1000
 USERS_MAX = 64
 """At most this many users get findings in a period. The queries of others are still recorded in the audit log."""
 
-_SEEN = counter(
-    "dwd.sql.suspicious",
-    "Queries in which the injection watch found something, by the first technique that it found",
-    "{query}",
-    labels=("technique",),
-    needed_by=Audience.ON_CALL,
-)
 _log = structlog.get_logger("dwd.sql")
 
 
@@ -59,15 +52,13 @@ class InjectionReporter:
     idle_seconds = EVENT_SECONDS
 
     def __init__(
-        self, trail: AuditLog, meta: Proposing, allowances: Callable[[], Iterable[Allowance]], clock: Clock
+        self, audit_log: AuditLog, meta: Proposing, allowances: Callable[[], Iterable[Allowance]], clock: Clock
     ) -> None:
-        self._trail, self._meta, self._allowances, self._clock = trail, meta, allowances, clock
+        self._audit_log, self._meta, self._allowances, self._clock = audit_log, meta, allowances, clock
         self._told: dict[str, _Told] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
         """Each user's event that the control group does not have yet."""
-        for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
-            _SEEN.add(0, technique=technique.value)
 
     def leaves_alone(self, request: Request) -> bool:
         """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""
@@ -76,7 +67,7 @@ class InjectionReporter:
 
     def report(self, request: Request, findings: tuple[InjectionFinding, ...], *, refused: bool) -> None:
         """Reports one query, without the names or values of its parameters."""
-        _SEEN.add(1, technique=findings[0].technique.value)
+        SUSPICIOUS.add(1, technique=findings[0].technique.value)
         user = request.who
         if user in self._told:
             self._told[user].more += 1
@@ -85,7 +76,7 @@ class InjectionReporter:
             seen = ", ".join(f"{technique} in {place}" for technique, place in sorted(places))
             act = _finding(request, f"a query looks like SQL injection: {seen}", self._clock.unix_ms(), refused=refused)
             self._told[user] = _Told(act=act)
-            self._trail.note(act)
+            self._audit_log.note(act)
             _log.warning("an attack was seen", detector=act.code, subject=user, seen=act.detail, answer=act.after)
             if len(self._events) < USERS_MAX:
                 self._events.setdefault(user, _event(act, seen))
@@ -103,7 +94,7 @@ class InjectionReporter:
         for told in self._told.values():
             if told.more:
                 detail = f"further queries look like SQL injection: count={told.more}"
-                self._trail.note(replace(told.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
+                self._audit_log.note(replace(told.act, at_ms=self._clock.unix_ms(), request_id="", detail=detail))
         self._told, self._period_began = {}, self._clock.monotonic()
 
 

@@ -23,8 +23,8 @@ from dwd.features.sql.service.history import Entry
 class OpenQuery:
     """A query that waits or runs. Times are monotonic seconds. The request of `asker` is the query's own."""
 
-    def __init__(self, asker: Requester, statement: Statement, entry: Entry, now: float) -> None:
-        self.asker, self.statement, self.entry = asker, statement, entry
+    def __init__(self, requester: Requester, statement: Statement, entry: Entry, now: float) -> None:
+        self.requester, self.statement, self.entry = requester, statement, entry
         self.began = now
         self.deadline = math.inf
         self._offered: Part | None = None

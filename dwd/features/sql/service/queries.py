@@ -1,6 +1,6 @@
 """Takes each query of a node through its steps, whichever door it came by.
 
-    confirm the asker -> the seam -> delay after failures -> a slot -> the engine -> record
+    confirm the caller -> the seam -> delay after failures -> a slot -> the engine -> record
 
 Invariants: every query is recorded once, in the trail and in the history, before its door learns how it ended. Nothing
 that is recorded holds a literal of its text or the value of a parameter.
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 ACTION = "sql:Query"
 LOOK_SECONDS = 1.0
-"""How often the asker, the time and the settings of a query are checked."""
+"""How often the caller, the time and the settings of a query are checked."""
 HISTORY_MAX = 1_000
 INJECTION_WEIGHT = 4
 """A query that the watch refuses counts as so many failed ones."""
@@ -74,12 +74,12 @@ class QueryService:
         stored: Callable[[], Stored],
         middleware: Middleware,
         usage: Usage,
-        suspicions: InjectionReporter,
+        reporter: InjectionReporter,
         tasks: Tasks,
         clock: Clock,
     ) -> None:
         self._node, self._engine, self._sources, self._stored = node, engine, sources, stored
-        self._middleware, self._injections, self._tasks, self._clock = middleware, suspicions, tasks, clock
+        self._middleware, self._injections, self._tasks, self._clock = middleware, reporter, tasks, clock
         self.usage = usage
         self._slots = QueryQueue(lambda: (settings.SLOTS.of(stored(), node=node), settings.USER_SLOTS.of(stored())))
         self._penalties, self._unsent = Penalties(), UnsentRows(clock)
@@ -88,8 +88,8 @@ class QueryService:
         """The queries that have ended last."""
 
     @asynccontextmanager
-    async def run(self, asker: Requester, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
-        request = asker.request.next(ACTION, Effect.QUERY)
+    async def run(self, requester: Requester, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
+        request = requester.request.next(ACTION, Effect.QUERY)
         entry = Entry(
             id=request.id,
             user=request.who,
@@ -98,7 +98,7 @@ class QueryService:
             shape=shape_of(statement.text, parsed=False),
             began_unix_ms=self._clock.unix_ms(),
         )
-        run = OpenQuery(replace(asker, request=request), statement, entry, self._clock.monotonic())
+        run = OpenQuery(replace(requester, request=request), statement, entry, self._clock.monotonic())
         task = self._open[run] = self._tasks.spawn(self._carry_out(run), name="query")
         try:
             async with aclosing(self._unsent.parts_of(run)) as parts:
@@ -109,7 +109,7 @@ class QueryService:
                 await asyncio.wait({task})
 
     async def messages(
-        self, asker: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
+        self, requester: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
     ) -> AsyncGenerator[T, None]:
         """Does `run` for a door whose own task must not be cancelled, because its client would not notice.
 
@@ -119,7 +119,7 @@ class QueryService:
 
         async def take() -> None:
             try:
-                async with self.run(asker, statement) as parts:
+                async with self.run(requester, statement) as parts:
                     async for part in parts:
                         for message in split(part):
                             handed.put_nowait((message,))
@@ -128,7 +128,7 @@ class QueryService:
             except asyncio.CancelledError as cause:
                 handed.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
             except Exception as error:  # noqa: BLE001 - the door raises it
-                handed.put_nowait(_told(error, asker.request.id).with_traceback(None))
+                handed.put_nowait(_told(error, requester.request.id).with_traceback(None))
 
         task = self._tasks.spawn(take(), name="rows")
         try:
@@ -175,7 +175,7 @@ class QueryService:
 
     async def _answer(self, run: OpenQuery) -> Summary:
         await self._look_at(run)
-        await self._middleware.admit(run.asker.request)
+        await self._middleware.admit(run.requester.request)
         self._require_allowance(run)
         watch = self._tasks.spawn(self._watch(run), name="watch")
         try:
@@ -195,7 +195,7 @@ class QueryService:
         # The engine ends a query on time unless its client has stopped reading.
         run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
-        sources = replace(await self._sources(run.asker), charge=partial(self._charge, run))
+        sources = replace(await self._sources(run.requester), charge=partial(self._charge, run))
         async with self._engine.run(statement, sources, limits, judge=partial(self._judge, run)) as parts:
             async for part in parts:
                 if isinstance(part, Summary):
@@ -213,7 +213,7 @@ class QueryService:
             while True:
                 await asyncio.sleep(LOOK_SECONDS)
                 await self._look_at(run)
-                await self._middleware.check_again(run.asker.request)
+                await self._middleware.check_again(run.requester.request)
         except Exception as error:  # noqa: BLE001 - a query that cannot be watched does not go on
             run.stop(_told(error, run.entry.id))
 
@@ -221,7 +221,7 @@ class QueryService:
         """Raises why the query may not go on."""
         if self._clock.monotonic() >= run.deadline:
             raise Failure.TIMEOUT.error("the time of the query ran out before its client had taken the rows")
-        await run.asker.confirm()
+        await run.requester.confirm()
         if not settings.ENABLED.of(self._stored(), node=self._node):
             raise Failure.DISABLED.error("SQL is switched off on this node")
 
@@ -249,17 +249,17 @@ class QueryService:
 
     def _judge(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
         techniques = run.entry.techniques = tuple(dict.fromkeys(one.technique for one in findings))
-        if not findings or self._injections.leaves_alone(run.asker.request):
+        if not findings or self._injections.leaves_alone(run.requester.request):
             return
         answer, in_text = settings.ANSWER.of(self._stored()), any(not one.parameter for one in findings)
         refused = answer is WatchAction.REFUSE_ALL or (answer is WatchAction.REFUSE and in_text)
-        self._injections.report(run.asker.request, findings, refused=refused)
+        self._injections.report(run.requester.request, findings, refused=refused)
         if refused:
             place = "the text" if in_text else "a parameter"
             raise Failure.INJECTION.error(f"{place} of the query looks like SQL injection: {', '.join(techniques)}")
 
     def _record(self, run: OpenQuery, outcome: Summary | DwError) -> None:
-        entry, request = run.entry, run.asker.request
+        entry, request = run.entry, run.requester.request
         entry.seconds, entry.state = self._clock.monotonic() - run.began, State.DONE
         if isinstance(outcome, DwError):
             # Of a flood of refusals the trail keeps only the count.
@@ -288,7 +288,7 @@ class QueryService:
 
 
 def _told(error: Exception, query: str) -> DwError:
-    """Returns the error for the asker, with its SQLSTATE. A bug is only logged."""
+    """Returns the error for the caller, with its SQLSTATE. A bug is only logged."""
     if not isinstance(error, DwError) or isinstance(error, InvariantViolation):
         _log.error("a query met a bug", query=query, exc_info=error)
         return Failure.INTERNAL.error(f"the node failed unexpectedly; its log tells more under the id {query}")

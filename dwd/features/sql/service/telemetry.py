@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from dwd.features.sql.service.history import Entry, State
 from dwd.runtime.observability import sampling
-from dwd.runtime.observability.metrics import Audience, counter, gauge, histogram
+from dwd.runtime.observability.metrics import Audience, counter, histogram
 from dwd.runtime.observability.tracing import Attribute, Recording
 
-OPEN = gauge(
-    "dwd.sql.open", "Queries that wait for a slot or run", "{query}", labels=("state",), needed_by=Audience.ON_CALL
-)
 SCANNED = counter(
     "dwd.sql.scanned", "Bytes that queries have read from objects and system tables", "By", needed_by=Audience.OWNERS
 )
@@ -32,7 +29,7 @@ _SECONDS = histogram(
 
 
 def ended(entry: Entry, trace: Recording | None, *, own_fault: bool) -> None:
-    """Counts a query, and ends its trace. `own_fault` says that the node failed it, and not its asker."""
+    """Counts a query, and ends its trace. `own_fault` says that the node failed it, and not its caller."""
     _QUERIES.add(1, door=entry.door, outcome=entry.state.value)
     if entry.state is State.DONE:
         _SECONDS.record(entry.seconds)

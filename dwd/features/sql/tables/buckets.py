@@ -8,7 +8,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import holds
 from dwd.features.sql.core.scans import Scan
-from dwd.features.sql.tables.access import Right, ScanAccess
+from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard
 from dwd.meta.usage import usage
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import visit
@@ -17,9 +17,6 @@ from dwd.objects.context import Context
 from dwd.objects.values import BucketInfo
 
 PAGE_BUCKETS = 100
-USAGE = ("object_count", "size", "stored_size")
-FOR_OPERATORS = (*USAGE, "profile", "compression")
-"""S3 has no call that tells these."""
 _ACTIONS = {
     "versioning": Action.GET_BUCKET_VERSIONING,
     "object_lock": Action.GET_BUCKET_OBJECT_LOCK_CONFIGURATION,
@@ -27,16 +24,18 @@ _ACTIONS = {
 }
 
 
-async def bucket_rows(context: Context, gate: ScanAccess, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Raises PermissionDenied where a bucket's policy hides a column even from its owner."""
-    async with gate.passing(Right.LIST_BUCKETS):
-        every = await buckets(context, gate.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+    async with access.passing(Right.LIST_BUCKETS):
+        every = await buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
     names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
     for start in range(0, len(every), PAGE_BUCKETS):
         deadline = context.clock.monotonic() + CALL_SECONDS
-        page = [one for one in every[start : start + PAGE_BUCKETS] if gate.reaches(one.name) and holds(names, one.name)]
+        page = [
+            one for one in every[start : start + PAGE_BUCKETS] if access.reaches(one.name) and holds(names, one.name)
+        ]
         for info in page if actions else ():
-            at = await visit(context, gate.caller, info.name, deadline=deadline)
+            at = await visit(context, access.caller, info.name, deadline=deadline)
             for action in actions:
                 at.require(action)
         sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}

@@ -15,7 +15,7 @@ from dwd.features.sql.core.ranges import ALL, Range, Ranges, beginning, common, 
 from dwd.features.sql.core.scans import Case, Scan
 from dwd.features.sql.core.tables import OBJECT_VERSIONS
 from dwd.features.sql.files.throttle import ReadThrottle
-from dwd.features.sql.tables.access import Right, ScanAccess
+from dwd.features.sql.tables.rights import Right, ScanGuard
 from dwd.meta.core.shard.column_scan.queries import ROWS_MAX, ObjectColumns, ObjectFact, ScanObjects
 from dwd.meta.range_scan import PAGE_BYTES, next_page
 from dwd.net.keys.data_keys import FORMAT, Scheme
@@ -48,8 +48,8 @@ _NEEDS_THE_KEY = bytes((FORMAT, Scheme.CUSTOMER))
 class ObjectScan:
     """One scan of one of the two tables."""
 
-    def __init__(self, context: Context, gate: ScanAccess, yielding: ReadThrottle, scan: Scan) -> None:
-        self._context, self._gate, self._throttle, self._scan = context, gate, yielding, scan
+    def __init__(self, context: Context, access: ScanGuard, throttle: ReadThrottle, scan: Scan) -> None:
+        self._context, self._access, self._throttle, self._scan = context, access, throttle, scan
         self._versions = scan.table == OBJECT_VERSIONS.name
         self._facts = tuple(_FACTS[column] for column in scan.columns if column != "bucket")
         guarded = {
@@ -64,24 +64,24 @@ class ObjectScan:
         """The requests by which the present range was admitted."""
 
     async def pages(self) -> AsyncGenerator[bytes, None]:
-        """Raises PermissionDenied at the first range or object that the asker may not see."""
+        """Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._buckets():
             cases = [case for case in self._scan.filter if holds(case.get("bucket", ALL), bucket)]
             for keys in united(one for case in cases for one in _keys_of(case)):
                 query: ScanObjects | None = await self._admitted(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
-                self._gate.remember(name, partial(self._admitted, bucket, keys))
+                self._access.remember(name, partial(self._admitted, bucket, keys))
                 while query is not None:
                     page, query = await self._page(query, keys.prefix)
                     if page.rows:
                         yield self._written(bucket, page)
 
     async def _buckets(self) -> list[str]:
-        own = await buckets(self._context, self._gate.caller, deadline=self._deadline())
-        found = {one.name for one in own if self._gate.reaches(one.name)}
+        own = await buckets(self._context, self._access.caller, deadline=self._deadline())
+        found = {one.name for one in own if self._access.reaches(one.name)}
         for name in set(self._scan.named) - found:
             with suppress(NotFound):
-                if self._gate.reaches(name):  # else its listing is refused, which must not tell whether it exists
+                if self._access.reaches(name):  # else its listing is refused, which must not tell whether it exists
                     await bucket_row(self._context, name, deadline=self._deadline())
                 found.add(name)
         wanted = self._scan.ranges("bucket")
@@ -89,13 +89,13 @@ class ObjectScan:
 
     async def _admitted(self, bucket: str, keys: Range) -> ScanObjects:
         """Takes the listing through the seam, and then each further right as a request for all keys of the prefix."""
-        gate, prefix = self._gate, keys.prefix
+        access, prefix = self._access, keys.prefix
         try:
-            async with gate.passing(
+            async with access.passing(
                 Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix
             ) as it:
                 at = await self._visit(bucket, prefix)
-                away = await begin_listing(self._context, gate.caller, at.row, prefix, "", deadline=self._deadline())
+                away = await begin_listing(self._context, access.caller, at.row, prefix, "", deadline=self._deadline())
                 require_listable(away)
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
@@ -103,7 +103,7 @@ class ObjectScan:
         self._requests = [it]
         for right in self._guarded:
             try:
-                async with gate.passing(right, bucket, prefix, audit=it.audit) as further:
+                async with access.passing(right, bucket, prefix, audit=it.audit) as further:
                     self._requests.append(further)
             except PermissionDenied as error:
                 raise self._unreadable(error, right, f"{bucket}/{prefix}") from error
@@ -118,7 +118,7 @@ class ObjectScan:
         )
 
     async def _visit(self, bucket: str, prefix: str) -> BucketAccess:
-        at = await visit(self._context, self._gate.caller, bucket, deadline=self._deadline())
+        at = await visit(self._context, self._access.caller, bucket, deadline=self._deadline())
         # All three are said, so that no parameter of the query's own request passes for one of a listing.
         said = {"s3:prefix": (prefix,), "s3:delimiter": (), "s3:max-keys": ()}
         at.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=said)
@@ -127,11 +127,11 @@ class ObjectScan:
     async def _page(self, query: ScanObjects, prefix: str) -> tuple[ObjectColumns, ScanObjects | None]:
         """Judges again, for a policy may change or a grant may end while a long scan runs."""
         for request in self._requests:
-            await self._gate.check_again(request)
+            await self._access.check_again(request)
         at = await self._visit(query.bucket, prefix)
         judged = at.rules is not None and bool(self._guarded)
         try:
-            async with self._throttle.turn(PAGE_BYTES, query=id(self._gate)) as allowed:
+            async with self._throttle.turn(PAGE_BYTES, query=id(self._access)) as allowed:
                 limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
                 query = replace(query, facts=self._facts + (_JUDGED_BY if judged else ()), limit=limit)
                 page, following = await next_page(self._context.meta, query, deadline=self._deadline())
@@ -140,7 +140,7 @@ class ObjectScan:
         if judged and page.rows and (refused := await in_turns(self._first_refusal(at, page))):
             right, key, denial = refused
             try:
-                async with self._gate.passing(right, query.bucket, key):
+                async with self._access.passing(right, query.bucket, key):
                     raise denial
             except PermissionDenied as error:
                 raise self._unreadable(error, right, f"{query.bucket}/{key}") from error

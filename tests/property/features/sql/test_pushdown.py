@@ -13,11 +13,12 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from dwd.features.audit.sql_table import AUDIT
 from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.scans import Scan, encode_scan
 from dwd.features.sql.core.statements import Statement, Value
-from dwd.features.sql.core.tables import AUDIT, TABLES
 from dwd.features.sql.guard.check import check
+from dwd.features.sql.tables.system_tables import all_tables
 from dwd.features.sql.worker.tables.arrow import Stream
 from dwd.features.sql.worker.tables.binding import bind_tables
 from tests.fakes.memory_tables import MemoryTables
@@ -139,7 +140,7 @@ def rows_of(connection: duckdb.DuckDBPyConnection, text: str, values: Any) -> Co
 def hold_to_the_whole_table(database: duckdb.DuckDBPyConnection, text: str) -> None:
     used = {name: value for name, value in PARAMETERS.items() if f"${name}" in text}
     checked, tables = (
-        check(Statement(text=text, parameters=used), Catalogue(tables=TABLES)),
+        check(Statement(text=text, parameters=used), Catalogue(tables=all_tables())),
         MemoryTables({"audit": ROWS}),
     )
     whole = encode_scan(Scan(table="audit", columns=tuple(column.name for column in AUDIT.columns)))

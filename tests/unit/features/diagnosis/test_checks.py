@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
+from dwd.base.machine import Listener
 from dwd.base.units import DAY_MS, GIB, MIB
-from dwd.features.diagnosis.core.doctor import CHECKS, FINDINGS_MAX, examine
+from dwd.features.alerting.doctor import Alerting
+from dwd.features.backup.doctor import Backup
+from dwd.features.diagnosis.core.doctor import FINDINGS_MAX
 from dwd.features.diagnosis.core.facts import (
-    Alerting,
-    Backup,
     Bucket,
     Certificate,
     ClosedPort,
@@ -23,10 +24,12 @@ from dwd.features.diagnosis.core.facts import (
     MissedGoal,
     Node,
     Source,
-    Upgrade,
     Worker,
 )
-from dwd.features.diagnosis.core.machine import Disk, Listener, Machine, Process
+from dwd.features.diagnosis.core.machine import Disk, Machine, Process
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.features.upgrade.doctor import Upgrade
+from tests.fakes.doctor import CHECKS, examine
 
 NOW = 1_000 * DAY_MS
 HOUR = DAY_MS // 24
@@ -53,12 +56,13 @@ SOUND = Facts(
     devices=tuple(Device(id=f"d{name}", node=name, unscrubbed_days=7.5) for name in NAMES),
     scrub_period_days=7,
     buckets=(Bucket(name="photos", profile="rs-2-1", survives_devices=1),),
-    backups=(Backup(name="nightly"),),
+    of_features={"backups": (Backup(name="nightly"),)},
 )
 
 
 def sound(**changes: Any) -> Facts:
-    return replace(SOUND, **changes)
+    added = {source: changes.pop(source) for source in ("alerts", "backups", "upgrade") if source in changes}
+    return replace(SOUND, of_features={**SOUND.of_features, **added}, **changes)
 
 
 def second(part: str, of: Facts = SOUND, /, **changes: Any) -> Facts:
@@ -124,7 +128,12 @@ FIRING = [
     ("clock", "warning", "300 ms ahead of", second("nodes", clock_offset_seconds=0.3)),
     ("clock", "critical", "n2: its clock is 24 h behind", second("nodes", clock_offset_seconds=-86_400)),
     ("version-mix", "warning", "1 on n1, n3, n4, n5; 2 on n2", second("nodes", version="2")),
-    ("version-mix", "advice", "2 on n2", replace(second("nodes", version="2"), upgrade=Upgrade(summary="it rolls"))),
+    (
+        "version-mix",
+        "advice",
+        "2 on n2",
+        sound(nodes=second("nodes", version="2").nodes, upgrade=Upgrade(summary="rolls")),
+    ),
     ("upgrade-left", "warning", "it has stopped", sound(upgrade=Upgrade(summary="it has stopped", halted=True))),
     ("upgrade-left", "advice", "not finalised", sound(upgrade=Upgrade(summary="not finalised", unfinalized=True))),
     ("settings-differ", "warning", "true on n2", second("machines", settings={"raft.lease_reads": "true"})),
@@ -182,15 +191,15 @@ FIRING = [
     ("plain-http", "warning", "0.0.0.0:443 has no TLS", listener(encrypted=False)),
     ("audit-gap", "critical", "its spool holds 3 acts", second("nodes", audit_waiting=3)),
     ("audit-gap", "warning", "n2: it has lost 1 act", second("nodes", audit_lost=1)),
-    ("no-alert-channel", "warning", "there is no channel", sound(alerting=Alerting())),
-    ("no-alert-channel", "advice", "there is no channel", sound(alerting=Alerting(), objects=0)),
-    ("no-alert-channel", "warning", "of NodeDown", sound(alerting=Alerting(channels=1, unheard=("NodeDown",)))),
-    ("undelivered-alerts", "warning", "2 dead letters", sound(alerting=Alerting(channels=1, dead_letters={"a": 2}))),
+    ("no-alert-channel", "warning", "there is no channel", sound(alerts=Alerting())),
+    ("no-alert-channel", "advice", "there is no channel", sound(alerts=Alerting(), objects=0)),
+    ("no-alert-channel", "warning", "of NodeDown", sound(alerts=Alerting(channels=1, unheard=("NodeDown",)))),
+    ("undelivered-alerts", "warning", "2 dead letters", sound(alerts=Alerting(channels=1, dead_letters={"a": 2}))),
 ]
 QUIET = [
     ("audit-gap", DOWN),
-    ("no-alert-channel", sound(alerting=Alerting(channels=1))),
-    ("undelivered-alerts", sound(alerting=Alerting(channels=1))),
+    ("no-alert-channel", sound(alerts=Alerting(channels=1))),
+    ("undelivered-alerts", sound(alerts=Alerting(channels=1))),
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),
     ("failed-over", second("nodes", failed_over=True, up=False)),
     ("survival-goal", sound(buckets=NONE)),
@@ -201,7 +210,7 @@ QUIET = [
     ("unreachable-port", replace(DOWN, closed_ports=PORT)),
     ("clock", second("nodes", clock_offset_seconds=-0.2)),
     ("version-mix", DOWN),
-    ("upgrade-left", sound(upgrade=Upgrade(summary="it rolls"))),
+    ("upgrade-left", sound(upgrade=Upgrade(summary="rolls"))),
     ("settings-differ", second("machines", settings={"telemetry.log_level": "error"})),
     ("debug-log", second("machines", settings={"telemetry.log_level": "error"})),
     ("no-leader", DOWN),
@@ -226,7 +235,7 @@ QUIET = [
     ("scrub-late", second("devices", unscrubbed_days=13)),
     ("no-redundancy", sound(buckets=NONE, devices=SOUND.devices[:1])),
     ("no-backup", sound(backups=(), objects=0)),
-    ("no-backup", sound(backups=(), missing={Source.BACKUPS: "no leader"})),
+    ("no-backup", sound(backups=(), missing={"backups": "no leader"})),
     ("no-backup", sound(backups=(Backup(name="p", bucket="photos"),))),
     ("backup-late", sound(backups=())),
     ("paused-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
@@ -292,3 +301,10 @@ def test_disk_is_named_once_when_log_and_device_share_it() -> None:
 def test_design_page_lists_every_check() -> None:
     page = (Path(__file__).parents[4] / "docs/design/diagnosis.md").read_text()
     assert [check.name for check in CHECKS if f"| `{check.name}` | {check.fault} |" not in page] == []
+
+
+def test_checks_of_features_are_listed_where_they_ask_to_be() -> None:
+    names = [check.name for check in CHECKS]
+    for feature in DOCTOR_CHECKS.all():
+        at = names.index(feature.after) + 1 if feature.after else len(names) - len(feature.checks)
+        assert tuple(CHECKS[at : at + len(feature.checks)]) == feature.checks

@@ -12,15 +12,16 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import DeadlineExceeded, NoSpace, StorageFailed
+from dwd.base.machine import Listener
 from dwd.base.units import MIB
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.core import normal
-from dwd.features.diagnosis.core.machine import Listener
-from dwd.features.diagnosis.installation import Installation
+from dwd.features.diagnosis.installation import Examiner
 from dwd.features.diagnosis.probes import Probes
 from dwd.features.diagnosis.stacks import stacks
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
+from dwd.runtime.config.installation import Installation
 from tests.fakes.meta_group import CLUSTER
 
 
@@ -101,7 +102,7 @@ async def test_examination_names_the_directory_that_is_gone_and_reads_the_certif
         descriptors_needed=1,
         gateway_workers=0,
     )
-    found = await own.examine(SlowClock())
+    found = await Examiner(own).examine(SlowClock())
     assert [(disk.holds_log, bool(disk.error)) for disk in found.disks] == [(True, False), (False, True)]
     assert found.disks[0].sync_seconds == pytest.approx(0.3)
     assert [one.ends_unix_ms > SystemClock().unix_ms() for one in found.listeners] == [True, False]

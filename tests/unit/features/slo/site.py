@@ -43,7 +43,7 @@ class Site:
         # The real metadata has to take its deadlines. Sums of whole seconds are exact, whenever the machine was booted.
         self.clock.advance(int(CLOCK.monotonic()) + 3_600)
         self.go_to("2023-11-15T12:00Z")
-        self.ledger = SloReader(self.meta, self.clock)
+        self.reader = SloReader(self.meta, self.clock)
         self.led, self.exposure = True, Sample()
         self.windows: list[Exclusion] = []
         self._boots = count()
@@ -87,7 +87,7 @@ class Site:
         await self.tick(BUSY_SECONDS)
 
     async def standing(self, name: str = "availability") -> BudgetStatus:
-        return next(one for one in await self.ledger.current() if one.objective.name == name)
+        return next(one for one in await self.reader.current() if one.objective.name == name)
 
     async def counts(self, name: str = "availability") -> tuple[int, int]:
         counts = (await self.standing(name)).counts

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
-from dwd.features.slo.alert_bridge import message_of
 from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.report import Report
-from dwd.features.slo.months import MonthlyReports, ReportWorker, rendered
+from dwd.features.slo.months import MonthlyReports, ReportWorker
+from dwd.features.slo.rendering import message_of, rendered
 from tests.unit.features.slo.site import Site, at
 
 

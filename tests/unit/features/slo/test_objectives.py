@@ -75,7 +75,7 @@ def test_flawed_document_is_refused_with_its_line(old: str, new: str, says: str)
 
 
 async def test_applied_objectives_replace_those_before_and_override_the_tier(site: Site) -> None:
-    catalogue, tier = site.ledger.catalogue, of_tier(Tier.SMB)
+    catalogue, tier = site.reader.catalogue, of_tier(Tier.SMB)
     objectives = (
         *read_objectives(PHOTOS),
         Objective(name="availability", indicator=Indicator.AVAILABILITY, target=0.9),
@@ -117,7 +117,7 @@ async def test_counts_stay_exact_and_small_when_100_000_buckets_fail(site: Site)
     assert len(taken.buckets) == NAMES_MAX
     site.collector.meter.absorb([taken])
     await site.tick()
-    found = await site.ledger.explain(await site.standing(), site.ledger.rolling())
+    found = await site.reader.explain(await site.standing(), site.reader.rolling())
     assert [(one.name, one.bad) for one in (found.buckets[0], found.buckets[-1])] == [
         ("photos", 10_000),
         ("other", 89_999),

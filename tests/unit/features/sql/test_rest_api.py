@@ -189,9 +189,9 @@ async def test_query_has_the_role_and_the_scopes_of_its_token(api: Api) -> None:
     reader, auditor = api.node.askers
     reader.require(Need.READ, "sales", "2026/a.csv")
     auditor.require(Need.LOOK, "sales")
-    for asker, bucket, key in ((reader, "sales", "2025/a.csv"), (reader, "drop", "a"), (auditor, "sales", "a")):
+    for requester, bucket, key in ((reader, "sales", "2025/a.csv"), (reader, "drop", "a"), (auditor, "sales", "a")):
         with pytest.raises(PermissionDenied):
-            asker.require(Need.READ, bucket, key)
+            requester.require(Need.READ, bucket, key)
 
 
 @pytest.mark.parametrize("change", [{"standing": Standing.DISABLED}, {"admin": True}])
@@ -223,9 +223,9 @@ async def test_each_fetch_is_judged_again_and_recorded(api: Api, monkeypatch: py
         if withdrawn:
             raise PermissionDenied("objects.access_denied", "no more")
 
-    def reading(asker, statement):
-        asker.remember(("file",), judge)
-        return run(asker, statement)
+    def reading(requester, statement):
+        requester.remember(("file",), judge)
+        return run(requester, statement)
 
     monkeypatch.setattr(api.node.queries, "run", reading)
     cursor = await api.cursor()

@@ -62,9 +62,16 @@ def test_each_metric_is_declared_once_and_as_soon_as_its_module_is_imported() ->
 
 
 @pytest.mark.slow
-def test_daemon_knows_every_metric_from_its_start() -> None:
+def test_fresh_process_lists_and_queries_every_metric_when_their_modules_are_not_loaded() -> None:
     """Otherwise `dwctl metrics` would deny a metric until something has loaded its module."""
-    code = "import dwd.node.main, dwd.runtime.observability.metrics as m; print(*(one.name for one in m.instruments()))"
+    code = """
+import sys
+from dwd.features.metrics.api.queries import _checked, list_metrics, pb, promql
+for one in list_metrics(pb.ListMetricsRequest()).metrics:
+    assert one.prometheus_name in promql(_checked(pb.MetricQuery(metric=one.prometheus_name)))
+    print(one.name)
+assert "dwd.features.sql" not in sys.modules
+"""
     known = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
     assert set(names_in_sources()) - set(known) == set()
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from statistics import median
 
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
-from dwd.features.alerting.core.conditions.signal import Signal, Unit
+from dwd.features.alerting.core.conditions.signal import SignalCondition, Unit
 from dwd.runtime.observability.query import Labels, Span
 
 SAMPLES_MIN = 100
@@ -39,13 +39,12 @@ class Score:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Anomaly:
+class Anomaly(SignalCondition):
     """Holds of each series whose score is beyond `z`. A sample is the signal over its window.
 
     `spread_min` is the least that counts as the usual residual. Without it, any stir of a flat series would alarm.
     """
 
-    signal: Signal
     season_seconds: int
     seasons: int
     z: float
@@ -55,10 +54,6 @@ class Anomaly:
     @property
     def span(self) -> Span:
         return Span(seconds=self.seasons * self.season_seconds, step_seconds=self.signal.query.window_seconds)
-
-    @property
-    def labels(self) -> tuple[str, ...]:
-        return self.signal.labels
 
     @property
     def every_seconds(self) -> int:

@@ -10,23 +10,18 @@ from dataclasses import dataclass, replace
 from dwd.base.trends import SAMPLES_MIN, fall_per_second
 from dwd.base.units import DAY_SECONDS, format_time
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
-from dwd.features.alerting.core.conditions.signal import Signal, Unit
+from dwd.features.alerting.core.conditions.signal import SignalCondition, Unit
 from dwd.runtime.observability.query import Labels, Span
 
 EVERY_SECONDS = 600
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Forecast:
+class Forecast(SignalCondition):
     """Holds of each series that will reach 0 within so many seconds, if it goes on falling as it did in the span."""
 
-    signal: Signal
     span: Span
     within_seconds: float
-
-    @property
-    def labels(self) -> tuple[str, ...]:
-        return self.signal.labels
 
     @property
     def every_seconds(self) -> int:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, Need, Readings
-from dwd.features.alerting.core.conditions.signal import Signal, Unit
+from dwd.features.alerting.core.conditions.signal import Signal, SignalCondition, Unit
 from dwd.runtime.observability.query import Labels
 
 
@@ -33,21 +33,12 @@ _OPERATORS = {Is.ABOVE: operator.gt, Is.AT_LEAST: operator.ge, Is.BELOW: operato
 
 
 @dataclass(frozen=True, slots=True)
-class Threshold:
+class Threshold(SignalCondition):
     """Holds of each series that is beyond the bound."""
 
-    signal: Signal
     comparison: Is = Is.ABOVE
     bound: float = 0
     says: str = ""
-
-    @property
-    def labels(self) -> tuple[str, ...]:
-        return self.signal.labels
-
-    @property
-    def every_seconds(self) -> int:
-        return self.signal.every_seconds
 
     @property
     def limit(self) -> float | None:
@@ -55,9 +46,6 @@ class Threshold:
 
     def with_limit(self, limit: float) -> Threshold:
         return replace(self, bound=limit)
-
-    def needs(self) -> tuple[Need, ...]:
-        return (self.signal.need(),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         values = self.signal.values(readings)
@@ -72,20 +60,11 @@ class Threshold:
 
 
 @dataclass(frozen=True, slots=True)
-class Rate:
+class Rate(SignalCondition):
     """Holds of each counter that gained at least so much in the signal's window."""
 
-    signal: Signal
     at_least: float
     says: str
-
-    @property
-    def labels(self) -> tuple[str, ...]:
-        return self.signal.labels
-
-    @property
-    def every_seconds(self) -> int:
-        return self.signal.every_seconds
 
     @property
     def limit(self) -> float:
@@ -93,9 +72,6 @@ class Rate:
 
     def with_limit(self, limit: float) -> Rate:
         return replace(self, at_least=limit)
-
-    def needs(self) -> tuple[Need, ...]:
-        return (self.signal.need(),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         says = f"{self.says} in the last {Unit.SECONDS.show(self.signal.query.window_seconds)}"

@@ -120,3 +120,21 @@ def _seconds(seconds: float) -> str:
 
 def _labels(series: Series) -> Labels:
     return tuple(sorted((NODE if name == MEMBER else name, value) for name, value in series.labels.items()))
+
+
+@dataclass(frozen=True, slots=True)
+class SignalCondition:
+    """The base of the conditions that read one signal."""
+
+    signal: Signal
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        return self.signal.labels
+
+    @property
+    def every_seconds(self) -> int:
+        return self.signal.every_seconds
+
+    def needs(self) -> tuple[Need, ...]:
+        return (self.signal.need(),)

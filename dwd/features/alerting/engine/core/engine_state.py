@@ -65,19 +65,19 @@ class Tenure:
 class Draft:
     """A change to the engine's state at one moment. It is written atomically."""
 
-    def __init__(self, ledger: EngineState, unix_ms: int, tenure: Tenure | None = None) -> None:
-        self.head, self.unix_ms, self.steady_ms = ledger.head, unix_ms, ledger.steady_ms(unix_ms)
-        if tenure is not None and tenure.holds(ledger.head):
+    def __init__(self, stored: EngineState, unix_ms: int, tenure: Tenure | None = None) -> None:
+        self.head, self.unix_ms, self.steady_ms = stored.head, unix_ms, stored.steady_ms(unix_ms)
+        if tenure is not None and tenure.holds(stored.head):
             self.steady_ms = tenure.steady_ms()
             if abs(self.steady_ms - unix_ms - self.head.offset_ms) > JUMP_MS:
                 self.head = replace(self.head, offset_ms=self.steady_ms - unix_ms)
-        self.alerts = dict(ledger.alerts)
-        self.incidents = dict(ledger.incidents)
-        self.deliveries = dict(ledger.deliveries)
-        self.silences = dict(ledger.silences)
-        self.policies = dict(ledger.policies)
-        self.tunings = dict(ledger.tunings)
-        self.posted = dict(ledger.posted)
+        self.alerts = dict(stored.alerts)
+        self.incidents = dict(stored.incidents)
+        self.deliveries = dict(stored.deliveries)
+        self.silences = dict(stored.silences)
+        self.policies = dict(stored.policies)
+        self.tunings = dict(stored.tunings)
+        self.posted = dict(stored.posted)
         self.messages: dict[int, Notification] = {}
         self.history: dict[int, Alert] = {}
         self.events: list[RecordEvent] = []
@@ -91,7 +91,7 @@ class Draft:
     def is_full(self, *, urgent: bool = False) -> bool:
         return self.spent_bytes >= CHANGE_BYTES + RESERVE_BYTES * urgent
 
-    def ledger(self) -> EngineState:
+    def stored(self) -> EngineState:
         return EngineState(
             head=replace(self.head, steady_ms=self.steady_ms),
             alerts=self.alerts,

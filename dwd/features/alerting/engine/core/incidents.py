@@ -47,11 +47,11 @@ class AlertContext:
     maintenance: Sequence[Silence] = ()
 
 
-def dispatch(draft: Draft, scene: AlertContext) -> Work[None]:
+def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
     """Brings the incidents in line with the alerts, and puts what is due into the outbox."""
-    silences = (*draft.silences.values(), *scene.maintenance)
-    muting = Muter(draft.alerts.values(), silences, scene.rules, draft.unix_ms)
-    fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in scene.rules}
+    silences = (*draft.silences.values(), *config.maintenance)
+    muting = Muter(draft.alerts.values(), silences, config.rules, draft.unix_ms)
+    fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in config.rules}
     audible: set[int] = set()
     for count, alert in enumerate(fired.values(), start=1):
         if alert.state is State.FIRING and not muting.reason(alert):
@@ -59,14 +59,14 @@ def dispatch(draft: Draft, scene: AlertContext) -> Work[None]:
         if not count % PIECE:
             yield
     for incident in list(draft.incidents.values()):
-        _follow_members(draft, scene, incident, [fired[number] for number in incident.alerts if number in fired])
+        _follow_members(draft, config, incident, [fired[number] for number in incident.alerts if number in fired])
         yield
     grouped = {number for incident in draft.incidents.values() for number in incident.alerts}
-    yield from _group(draft, scene, [fired[number] for number in sorted(audible - grouped)])
+    yield from _group(draft, config, [fired[number] for number in sorted(audible - grouped)])
     for incident in sorted(draft.incidents.values(), key=lambda one: -one.group.severity):
         members = [fired[number] for number in incident.alerts if number in audible]
         if members and not draft.is_full(urgent=not incident.told):
-            _tell(draft, scene, incident, members)
+            _tell(draft, config, incident, members)
             yield
 
 
@@ -76,25 +76,25 @@ def policy_of(incident: Incident, known: Mapping[str, Policy], member: Alert) ->
     return next((one for one in ordered if one.name == incident.group.policy), policies.policy_for(member, ordered))
 
 
-def _follow_members(draft: Draft, scene: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
+def _follow_members(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
     """Ends an incident without members, and acknowledges one whose members all are."""
     if draft.is_full():
         return
-    told = [channel.name for channel in scene.channels if channel.name in incident.told]
+    told = [channel.name for channel in config.channels if channel.name in incident.told]
     if not members:
         del draft.incidents[incident.number]
-        outbox.enqueue(draft, _resolution(draft, scene, incident), told)
+        outbox.enqueue(draft, _resolution(draft, config, incident), told)
         return
     after = replace(incident, alerts=tuple(alert.number for alert in members))
     if not incident.acknowledged and all(alert.state is State.ACKNOWLEDGED for alert in members):
         after = replace(after, acknowledged=True)
         by = max(members, key=lambda alert: alert.acknowledged_unix_ms).acknowledged_by
-        outbox.enqueue(draft, _message(draft, scene, incident, members, Action.ACKNOWLEDGE, by), told)
+        outbox.enqueue(draft, _message(draft, config, incident, members, Action.ACKNOWLEDGE, by), told)
     if after != incident:
         _keep(draft, after)
 
 
-def _group(draft: Draft, scene: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
+def _group(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
     """An alert that no channel would ever take stays outside, and is looked at again when there is one."""
     ordered = policies.in_order(draft.policies)
     unacknowledged: dict[Group, list[Incident]] = {}
@@ -103,14 +103,14 @@ def _group(draft: Draft, scene: AlertContext, newcomers: Sequence[Alert]) -> Wor
             unacknowledged.setdefault(one.group, []).append(one)
     per_rule = Counter(group.rule for group in unacknowledged)
     joining: dict[Group, list[int]] = {}
-    for count, alert in enumerate(newcomers if scene.channels else (), start=1):
+    for count, alert in enumerate(newcomers if config.channels else (), start=1):
         policy = policies.policy_for(alert, ordered)
-        apart = {*scene.rules[alert.rule].group_by, *policy.group_by}
+        apart = {*config.rules[alert.rule].group_by, *policy.group_by}
         group = Group(
             rule=alert.rule,
             severity=alert.severity,
             policy=policy.name,
-            channels=policies.route(policy, alert, scene.channels),
+            channels=policies.route(policy, alert, config.channels),
             labels=tuple(pair for pair in alert.labels if pair[0] in apart),
         )
         if group.channels and group not in unacknowledged and group not in joining:
@@ -123,39 +123,39 @@ def _group(draft: Draft, scene: AlertContext, newcomers: Sequence[Alert]) -> Wor
     for group, numbers in joining.items():
         if draft.is_full(urgent=True):
             break
-        if incident := _incident_for(draft, scene, group, unacknowledged.get(group, ())):
+        if incident := _incident_for(draft, config, group, unacknowledged.get(group, ())):
             _keep(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
 
 
-def _incident_for(draft: Draft, scene: AlertContext, group: Group, earlier: Sequence[Incident]) -> Incident | None:
+def _incident_for(draft: Draft, config: AlertContext, group: Group, earlier: Sequence[Incident]) -> Incident | None:
     """Returns the incident that takes the new alerts of a group, or None while it is too soon to page again."""
     if latest := max(earlier, key=lambda one: one.number, default=None):
-        if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in scene.channels):
+        if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in config.channels):
             return latest
         age_ms = draft.steady_ms - latest.opened_steady_ms
         if len(earlier) >= STORM_INCIDENTS and age_ms < STORM_PAGE_MS:
             return latest
         if age_ms < _update_wait_ms(len(earlier) - 1):
             return None
-    return _opened(draft, scene, group)
+    return _opened(draft, config, group)
 
 
 def _update_wait_ms(updates: int) -> int:
     return min(UPDATE_MS_MIN << min(updates, 8), UPDATE_MS_MAX)
 
 
-def _opened(draft: Draft, scene: AlertContext, group: Group) -> Incident:
+def _opened(draft: Draft, config: AlertContext, group: Group) -> Incident:
     number = draft.next_number("incident")
-    key = messages.dedup_key(scene.cluster_id, group.rule, number)
+    key = messages.dedup_key(config.cluster_id, group.rule, number)
     return Incident(number=number, dedup_key=key, group=group, alerts=(), opened_steady_ms=draft.steady_ms)
 
 
-def _tell(draft: Draft, scene: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
+def _tell(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
     """Sends a trigger to the channels whose step has come, and again to all as an update or a reminder."""
     policy = policy_of(incident, draft.policies, members[0])
-    due = policies.route(policy, members[0], scene.channels, draft.steady_ms - incident.opened_steady_ms)
+    due = policies.route(policy, members[0], config.channels, draft.steady_ms - incident.opened_steady_ms)
     new = [name for name in due if name not in incident.told]
-    told = [channel for channel in scene.channels if channel.name in incident.told]
+    told = [channel for channel in config.channels if channel.name in incident.told]
     quiet_ms, after = draft.steady_ms - incident.told_steady_ms, incident
     again: list[str] = []
     if incident.grown and quiet_ms >= _update_wait_ms(incident.updates):
@@ -164,7 +164,7 @@ def _tell(draft: Draft, scene: AlertContext, incident: Incident, members: Sequen
         again = [channel.name for channel in told if policy.remind_seconds or channel.kind.keeps_incidents]
     if not new and not again:
         return
-    message = _message(draft, scene, incident, members, Action.TRIGGER)
+    message = _message(draft, config, incident, members, Action.TRIGGER)
     outbox.enqueue(draft, message, (*new, *again))
     told_ms = draft.steady_ms if again or not incident.told else incident.told_steady_ms
     after = replace(after, title=message.title, labels=tuple(message.labels.items()))
@@ -172,18 +172,18 @@ def _tell(draft: Draft, scene: AlertContext, incident: Incident, members: Sequen
 
 
 def _message(
-    draft: Draft, scene: AlertContext, incident: Incident, members: Sequence[Alert], action: Action, by: str = ""
+    draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert], action: Action, by: str = ""
 ) -> Notification:
-    rule, key = scene.rules[incident.group.rule], incident.dedup_key
-    return messages.about(members, rule, action, key=key, cluster=scene.cluster, unix_ms=draft.unix_ms, by=by)
+    rule, key = config.rules[incident.group.rule], incident.dedup_key
+    return messages.about(members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by)
 
 
-def _resolution(draft: Draft, scene: AlertContext, incident: Incident) -> Notification:
+def _resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notification:
     return Notification(
         action=Action.RESOLVE,
         dedup_key=incident.dedup_key,
         delivery_id="",
-        cluster=scene.cluster,
+        cluster=config.cluster,
         title=incident.title,
         severity=incident.group.severity,
         at_unix_ms=draft.unix_ms,

@@ -43,16 +43,16 @@ def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_m
     return Outage(alert=alert)
 
 
-def message(outage: Outage, scene: AlertContext, action: Action, unix_ms: int) -> Notification:
-    key, alert = messages.dedup_key(scene.cluster_id, QUORUM_RULE), outage.alert
-    made = messages.about((alert,), scene.rules[QUORUM_RULE], action, key=key, cluster=scene.cluster, unix_ms=unix_ms)
+def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
+    key, alert = messages.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
+    made = messages.about((alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms)
     return replace(made, delivery_id=f"{key}-{alert.fired_unix_ms}")
 
 
-def end(draft: Draft, scene: AlertContext, outage: Outage) -> None:
+def end(draft: Draft, config: AlertContext, outage: Outage) -> None:
     """Queues the resolution, and puts the alert into the history unless another node did so."""
-    told = [channel.name for channel in scene.channels if channel.name in outage.told]
-    resolution = message(outage, scene, Action.RESOLVE, draft.unix_ms)
+    told = [channel.name for channel in config.channels if channel.name in outage.told]
+    resolution = message(outage, config, Action.RESOLVE, draft.unix_ms)
     outbox.enqueue(draft, resolution, told)
     if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
         return
@@ -60,4 +60,4 @@ def end(draft: Draft, scene: AlertContext, outage: Outage) -> None:
     fired = replace(outage.alert, number=draft.next_number("alert"))
     lasted_ms = max(0, draft.unix_ms - fired.fired_unix_ms)
     ended = replace(fired, state=State.RESOLVED, resolved_unix_ms=draft.unix_ms, resolved_after_ms=lasted_ms)
-    events.add_state_events(draft, (fired, states.keep(draft, ended)), scene.rules)
+    events.add_state_events(draft, (fired, states.keep(draft, ended)), config.rules)

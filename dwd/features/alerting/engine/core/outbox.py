@@ -85,20 +85,20 @@ def post(draft: Draft, key: str, report: Notification, channels: Sequence[str]) 
     return len(channels)
 
 
-def next_of_each_channel(ledger: EngineState, steady_ms: int) -> dict[str, tuple[Delivery, int]]:
+def next_of_each_channel(stored: EngineState, steady_ms: int) -> dict[str, tuple[Delivery, int]]:
     """Returns what each channel is to be sent next, and in how many milliseconds. The most severe goes first."""
     firsts: dict[tuple[str, str], Delivery] = {}
-    for delivery in ledger.deliveries.values():
+    for delivery in stored.deliveries.values():
         if delivery.stream not in firsts or firsts[delivery.stream].dead:
             firsts[delivery.stream] = delivery
     unrefused = (one for one in firsts.values() if not one.dead or one.due_steady_ms)
-    waits = [(one, max(0, due_steady_ms(ledger, one) - steady_ms)) for one in unrefused]
+    waits = [(one, max(0, due_steady_ms(stored, one) - steady_ms)) for one in unrefused]
     waits.sort(key=lambda pair: (pair[1], *_rank(pair[0])), reverse=True)
     return {delivery.channel: (delivery, wait_ms) for delivery, wait_ms in waits}
 
 
-def due_steady_ms(ledger: EngineState, delivery: Delivery) -> int:
-    return max(delivery.due_steady_ms, ledger.head.holds.get(delivery.channel, 0))
+def due_steady_ms(stored: EngineState, delivery: Delivery) -> int:
+    return max(delivery.due_steady_ms, stored.head.holds.get(delivery.channel, 0))
 
 
 def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcome, rng: Rng) -> None:

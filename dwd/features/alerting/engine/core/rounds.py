@@ -13,22 +13,22 @@ from dwd.features.alerting.engine.core.overrides import in_force
 from dwd.features.alerting.engine.core.values import Alert
 
 
-def run_round(draft: Draft, scene: AlertContext, judgements: Sequence[RuleResult]) -> Work[bool]:
+def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult]) -> Work[bool]:
     """Returns whether it did everything. If not, the next round is to get the same judgements at once."""
-    rules = in_force(scene.rules, draft.tunings)
-    outbox.tidy(draft, {channel.name for channel in scene.channels})
+    rules = in_force(config.rules, draft.tunings)
+    outbox.tidy(draft, {channel.name for channel in config.channels})
     silences.forget_ended(draft)
     if failed := rules.get(outbox.FAILED_RULE):
         findings = outbox.failed_channels(draft.deliveries.values(), above=failed.threshold or 0)
-        judgements = (*judgements, RuleResult(rule=failed, findings=findings))
+        results = (*results, RuleResult(rule=failed, findings=findings))
     by_rule: dict[str, list[Alert]] = {}
     for alert in draft.alerts.values():
         by_rule.setdefault(alert.rule, []).append(alert)
     # Rules that inhibit others go first, so that a round which is cut short sends nothing that they would mute.
-    for judgement in sorted(judgements, key=lambda one: (not one.rule.inhibits, -one.rule.severity)):
-        if judgement.rule.name in rules:
-            yield from states.follow(draft, judgement, by_rule.get(judgement.rule.name, ()))
+    for result in sorted(results, key=lambda one: (not one.rule.inhibits, -one.rule.severity)):
+        if result.rule.name in rules:
+            yield from states.follow(draft, result, by_rule.get(result.rule.name, ()))
     for name in sorted(by_rule.keys() - rules.keys()):
-        yield from states.retire(draft, by_rule[name], scene.rules)
-    yield from incidents.dispatch(draft, scene)
+        yield from states.retire(draft, by_rule[name], config.rules)
+    yield from incidents.dispatch(draft, config)
     return not draft.is_full()

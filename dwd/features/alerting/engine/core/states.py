@@ -38,9 +38,9 @@ ALERT_BYTES = 560
 PIECE = 100
 
 
-def follow(draft: Draft, judgement: RuleResult, own: Sequence[Alert]) -> Work[None]:
+def follow(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Work[None]:
     """Moves the alerts of one rule, which are `own`, as its judgement says."""
-    rule, holding = judgement.rule, judgement.findings.holding
+    rule, holding = result.rule, result.findings.holding
     room = max(ALERTS_PER_RULE_SURE - len(own), min(ALERTS_PER_RULE_MAX - len(own), ALERTS_MAX - len(draft.alerts)))
     new = [labels for labels in holding if (rule.name, labels) not in draft.alerts][: max(0, room)]
     moved: list[Alert] = []
@@ -55,7 +55,7 @@ def follow(draft: Draft, judgement: RuleResult, own: Sequence[Alert]) -> Work[No
             since_unix_ms=draft.unix_ms,
             since_steady_ms=draft.steady_ms,
         )
-        after = _next(draft, rule, alert, judgement.verdict(labels), holding.get(labels))
+        after = _next(draft, rule, alert, result.verdict(labels), holding.get(labels))
         if after is None:
             del draft.alerts[alert.key]
         elif after is not before:

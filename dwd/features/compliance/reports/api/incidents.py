@@ -38,7 +38,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
         if alerts := await self._alerts(request.alerts):
-            told = visible(summary(alerts[0], alert_service(self._context).scene().rules).replace("\n", " "))
+            told = visible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
             title = title or told[:TITLE_CHARACTERS_MAX]
             severity = severity or _SEVERITY_OF_ALERTS[max(one.severity for one in alerts).name]
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(one.since_unix_ms for one in alerts))
@@ -81,8 +81,8 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
             raise InvalidArgument("incident.subjects", f"an incident has at most {SUBJECTS_MAX} alerts", hint=hint)
         if not names:
             return []
-        look = await alert_service(self._context).look()
-        return [await alert_service(self._context).find(look, name) for name in names]
+        snapshot = await alert_service(self._context).snapshot()
+        return [await alert_service(self._context).find(snapshot, name) for name in names]
 
 
 def _message(incident: Incident) -> pb.IncidentInfo:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 
@@ -40,40 +40,6 @@ def survival_goal(facts: Facts) -> Iterator[DoctorFinding]:
         found, state = (warning, "at risk") if missed.only_at_risk else (critical, "not kept")
         evidence = f"its goal {missed.goal} is {state}: {missed.reason}"
         yield found(f"bucket {missed.bucket}", evidence, "dwctl topology goals")
-
-
-@check(
-    "no-backup",
-    "Objects are not backed up",
-    "Redundancy does not bring back what was deleted by mistake, or lost with the site.",
-    Source.BACKUPS,
-    Source.CONTROL,
-)
-def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
-    if Source.BACKUPS in facts.missing or not facts.objects:
-        return
-    command = "dwctl backup policy set nightly --repo REPO --schedule daily"
-    covered = {backup.bucket for backup in facts.backups}
-    left_out = [bucket.name for bucket in facts.buckets if bucket.name not in covered]
-    if not covered:
-        yield warning("cluster", f"no policy saves its objects, of which there are {facts.objects:,}", command)
-    elif "" not in covered and left_out:
-        yield advice("cluster", f"no policy saves the buckets {first_few(left_out)}", command)
-
-
-@check(
-    "backup-late",
-    "A backup policy does not keep up",
-    "A restore would lose more than the policy promises.",
-    Source.BACKUPS,
-)
-def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
-    for backup in facts.backups:
-        subject = f"policy {backup.name}"
-        for alarm in backup.alarms:
-            yield warning(subject, alarm.removeprefix(f"{subject}: "), f"dwctl backup policy show {backup.name}")
-        if not backup.automatic:
-            yield advice(subject, "it runs only by hand", f"dwctl backup policy set {backup.name} --schedule daily")
 
 
 @check(
@@ -124,13 +90,4 @@ def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
         yield warning("cluster", f"automatic layouts are off, and one was staged {since} ago", "dwctl layout apply")
 
 
-CHECKS = (
-    no_redundancy,
-    survival_goal,
-    no_backup,
-    backup_late,
-    paused_worker,
-    failing_worker,
-    stuck_job,
-    layout_not_applied,
-)
+CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
+from dwd.base.machine import Fallback
 from dwd.base.units import first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check
 from dwd.features.diagnosis.core.facts import Facts, Source
-from dwd.features.diagnosis.core.machine import Fallback, Machine
+from dwd.features.diagnosis.core.machine import Machine
 
 _REINSTALL = "pip install --force-reinstall --no-deps --only-binary :all:"
 _FILE_SYSTEM = "findmnt --target DIRECTORY # XFS and btrfs have it, from Linux 4.14 and glibc 2.26 on"

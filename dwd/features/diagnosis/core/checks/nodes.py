@@ -126,29 +126,6 @@ def clock(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
-    "version-mix",
-    "Nodes run different versions",
-    "What the newer version adds stays off until every node has it and the upgrade is finalised.",
-    Source.STATUS,
-)
-def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
-    spread = _spread({node.name: node.version for node in facts.nodes if node.version})
-    if spread:
-        yield (advice if facts.upgrade else warning)("cluster", spread, "dwctl upgrade status")
-
-
-@check(
-    "upgrade-left",
-    "An upgrade waits for an operator",
-    "What the new release adds stays off, and no other upgrade can begin.",
-    Source.CONTROL,
-)
-def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
-    if (upgrade := facts.upgrade) and (upgrade.halted or upgrade.unfinalized):
-        yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
-
-
-@check(
     "settings-differ",
     "Nodes disagree on a setting",
     "The cluster behaves differently according to which node leads or answers.",
@@ -157,7 +134,7 @@ def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
 def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
     for key in ALIKE:
         values = {one.node: one.settings[key] or '""' for one in facts.machines if key in one.settings}
-        if spread := _spread(values):
+        if spread := nodes_by_value(values):
             odd = min(values, key=lambda node: list(values.values()).count(values[node]))
             yield warning(key, spread, f"dwctl config show {odd} # mend its dwd.toml, and restart it")
 
@@ -175,7 +152,7 @@ def debug_log(facts: Facts) -> Iterator[DoctorFinding]:
             yield advice(machine.node, f'{LOG_LEVEL} is "debug"', command)
 
 
-def _spread(values: dict[str, str]) -> str:
+def nodes_by_value(values: dict[str, str]) -> str:
     """Says which nodes have which value, the commonest first. It is empty where all agree."""
     holders: dict[str, list[str]] = defaultdict(list)
     for node, value in values.items():
@@ -194,8 +171,6 @@ CHECKS = (
     wrong_mtu,
     unreachable_port,
     clock,
-    version_mix,
-    upgrade_left,
     settings_differ,
     debug_log,
 )

@@ -1,11 +1,10 @@
-"""Whether certificates last, clients are spoken to in private, and acts are audited."""
+"""Checks that certificates are not about to expire, and that clients connect with TLS."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.ids import AUDIT_GROUP
-from dwd.base.units import counted, time_left
+from dwd.base.units import time_left
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
 from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
@@ -61,20 +60,4 @@ def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
                 yield warning(machine.node, f"its {listener.name} listener at {listener.address} has no TLS", command)
 
 
-@check(
-    "audit-gap",
-    "Acts do not reach the audit trail",
-    "Access that must be audited first is refused, and the trail lacks what was lost.",
-    Source.STATUS,
-)
-def audit_gap(facts: Facts) -> Iterator[DoctorFinding]:
-    for node in facts.nodes:
-        if node.audit_waiting is not None:
-            evidence = f"the trail does not answer it, and its spool holds {counted(node.audit_waiting, 'act')}"
-            yield critical(node.name, evidence, f"dwctl raft status {AUDIT_GROUP}")
-        if node.audit_lost:
-            evidence = f"it has lost {counted(node.audit_lost, 'act')} since it started"
-            yield warning(node.name, evidence, "dwctl audit query --action audit:ActsLost")
-
-
-CHECKS = (certificate, plain_http, audit_gap)
+CHECKS = (certificate, plain_http)

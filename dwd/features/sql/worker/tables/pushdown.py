@@ -16,7 +16,7 @@ from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.scans import EVERY_ROW, NAMED_MAX, Filter, Scan, may_be_bucket
-from dwd.features.sql.core.tables import NARROWING, OBJECT_VERSIONS, OBJECTS, TEXT
+from dwd.features.sql.core.tables import OBJECT_VERSIONS, OBJECTS, TEXT
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import children, nodes
 from dwd.features.sql.worker.tables.conditions import Conditions, both, either
@@ -89,7 +89,7 @@ def _uses(select: Node) -> Iterator[_Use]:
 
 
 def _filter(use: _Use, table: Table, constants: Constants) -> Filter:
-    columns = {column.name: column for column in table.columns if column.name in NARROWING[table.name]}
+    columns = {column.name: column for column in table.columns if column.name in table.pushed_down}
 
     def resolve(node: Node) -> Column | None:
         *qualifier, name = [part.lower() for part in node.get("column_names", ("",))]

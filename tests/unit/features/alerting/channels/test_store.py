@@ -13,7 +13,7 @@ from dwd.features.alerting.channels import store as store_module
 from dwd.features.alerting.channels.core.channel import OpsGenieOptions
 from dwd.features.alerting.channels.core.notification import Delivered, Refused
 from dwd.features.alerting.channels.heartbeat import HeartbeatWorker
-from dwd.features.alerting.channels.sender import ChannelSender
+from dwd.features.alerting.channels.lazy_sender import ChannelSender
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.core.matchers import parse_matchers
 from tests.fakes.meta_nodes import CLOCK

@@ -32,11 +32,11 @@ def story(test: Callable[[AlertCluster], Awaitable[None]]) -> Callable[[], None]
 
 
 async def states_of(cluster: AlertCluster) -> list[str]:
-    return [alert.state.value for alert in (await cluster.desk.look()).alerts]
+    return [alert.state.value for alert in (await cluster.service.snapshot()).alerts]
 
 
 async def acknowledge(cluster: AlertCluster, *names: str) -> None:
-    await cluster.desk.store.change_in_pieces(
+    await cluster.service.store.change_in_pieces(
         lambda draft: states.acknowledge(draft, names, TEST_RULES, by="ann", comment="")
     )
 

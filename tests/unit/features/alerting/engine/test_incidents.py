@@ -13,7 +13,7 @@ from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.features.alerting.core.matchers import parse_matchers
 from dwd.features.alerting.engine.core import incidents, policies, silences, states
 from dwd.features.alerting.engine.core.values import Silence
-from dwd.features.alerting.engine.windows import maintenance_windows
+from dwd.features.alerting.engine.store import maintenance_windows
 from tests.fakes.alert_cluster import CHAT, DISK, NODE, PAGER, AlertCluster, Receiver
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, escalate, silence, states_of, story
 
@@ -113,10 +113,10 @@ async def test_alert_is_sent_when_it_outlasts_its_silence(cluster: AlertCluster)
     await silence(cluster, 60, "disk=~1*")
     cluster.hold(DISK, disk="12")
     await sleep(55)
-    look = await cluster.desk.look()
-    assert (look.muting.reason(look.alerts[0]), cluster.receivers["chat"].messages) == ("silence s1", [])
+    snapshot = await cluster.service.snapshot()
+    assert (snapshot.muting.reason(snapshot.alerts[0]), cluster.receivers["chat"].messages) == ("silence s1", [])
     await sleep(10)
-    assert (cluster.receivers["chat"].actions, (await cluster.ledger()).silences) == (["trigger"], {})
+    assert (cluster.receivers["chat"].actions, (await cluster.stored()).silences) == (["trigger"], {})
 
 
 @story
@@ -186,10 +186,10 @@ async def test_open_alert_reaches_a_new_channel_when_those_of_its_policy_are_gon
     cluster.receivers.clear()
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    assert "Disk" in (await cluster.desk.look()).unheard_rules()
+    assert "Disk" in (await cluster.service.snapshot()).unheard_rules()
     chat = cluster.receivers["chat"] = Receiver(channel=CHAT)
     await sleep(5)
-    assert (chat.actions, (await cluster.desk.look()).unheard_rules()) == (["trigger"], ())
+    assert (chat.actions, (await cluster.service.snapshot()).unheard_rules()) == (["trigger"], ())
 
 
 @story

@@ -16,16 +16,16 @@ from dwd.runtime.clock import SystemRng
 
 def test_long_storm_pages_hourly_and_every_page_is_resolved() -> None:
     rules, pager = {one.name: one for one in all_rules()}, Channel(name="pager", kind=Kind.PAGERDUTY)
-    scene, ledger = AlertContext(cluster="lab", cluster_id="0" * 32, rules=rules, channels=(pager,)), EngineState()
+    config, stored = AlertContext(cluster="lab", cluster_id="0" * 32, rules=rules, channels=(pager,)), EngineState()
     last_actions: dict[str, Action] = {}
     told: set[str] = set()
     for minute in range(220):
         down = range(min(minute // 5, 36) if minute < 200 else 0)
         instances = tuple(Instance(labels=(("node", f"n{one}"),), value=1, explanation="") for one in down)
-        draft = Draft(ledger, 1_800_000_000_000 + minute * 60_000)
+        draft = Draft(stored, 1_800_000_000_000 + minute * 60_000)
         finish(
             rounds.run_round(
-                draft, scene, [RuleResult(rule=rules["NodeDown"], findings=ConditionResult(instances=instances))]
+                draft, config, [RuleResult(rule=rules["NodeDown"], findings=ConditionResult(instances=instances))]
             )
         )
         for delivery in list(draft.deliveries.values()):
@@ -33,5 +33,5 @@ def test_long_storm_pages_hourly_and_every_page_is_resolved() -> None:
             last_actions[message.dedup_key] = message.action
             told.update(line.labels["node"] for line in message.alerts)
             outbox.settle(draft, delivery, message, Delivered(), SystemRng())
-        ledger = draft.ledger()
+        stored = draft.stored()
     assert (len(told), len(last_actions), set(last_actions.values())) == (36, 7, {Action.RESOLVE})

@@ -87,7 +87,7 @@ async def test_dead_trigger_is_never_sent_after_its_resolution(cluster: AlertClu
         pager.outcome = at_the_end
         cluster.holding.clear()
         await sleep(SETTLED)
-    trigger, resolution = (await cluster.ledger()).deliveries.values()
+    trigger, resolution = (await cluster.stored()).deliveries.values()
     assert (trigger.title, trigger.dead, resolution.dead) == ("Disk 2 is bad", True, True)
     pager.outcome = Delivered
     await cluster.change(lambda draft: outbox.retry(draft, [trigger.name], "", by="ann"))
@@ -115,7 +115,7 @@ async def test_outbox_stays_bounded_and_says_so_when_a_channel_stays_broken(clus
         for node in "123":
             cluster.hold(NODE, node=node)
             await sleep(SETTLED)
-    assert [one.title for one in (await cluster.ledger()).deliveries.values()] == ["Node 2 is down", "Node 3 is down"]
+    assert [one.title for one in (await cluster.stored()).deliveries.values()] == ["Node 2 is down", "Node 3 is down"]
     assert "The outbox of pager is full, and forgot: Node 1 is down" in [event.text for event in cluster.events()]
 
 
@@ -124,7 +124,7 @@ async def test_node_goes_on_when_the_code_of_a_vendor_has_a_bug(cluster: AlertCl
     cluster.receivers["pager"].outcome = list[Outcome]().pop
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    assert ["IndexError" in one.error for one in (await cluster.ledger()).deliveries.values()] == [True]
+    assert ["IndexError" in one.error for one in (await cluster.stored()).deliveries.values()] == [True]
 
 
 @story
@@ -133,7 +133,7 @@ async def test_node_goes_on_when_noting_an_attempt_has_a_bug(cluster: AlertClust
     with patch.object(outbox, "settle", side_effect=KeyError("no leader")):
         await sleep(SETTLED)
     await sleep(SETTLED)
-    assert not (await cluster.ledger()).deliveries
+    assert not (await cluster.stored()).deliveries
 
 
 @story
@@ -151,7 +151,7 @@ async def test_channels_are_not_flooded_while_control_cannot_be_written(cluster:
     assert (chat.actions, len(pager.attempts)) == (["trigger"], 2)
     cluster.hook, pager.outcome = lambda _node, _moment: None, Delivered
     await sleep(100)
-    assert (chat.actions, pager.actions, (await cluster.ledger()).deliveries) == (["trigger"], ["trigger"], {})
+    assert (chat.actions, pager.actions, (await cluster.stored()).deliveries) == (["trigger"], ["trigger"], {})
 
 
 @story
@@ -167,7 +167,7 @@ async def test_pager_catches_up_by_itself_after_a_long_outage(cluster: AlertClus
     await sleep(SETTLED)
     cluster.clear(NODE, node="passes")
     await sleep(2400)
-    assert {one.dead for one in (await cluster.ledger()).deliveries.values()} == {True}
+    assert {one.dead for one in (await cluster.stored()).deliveries.values()} == {True}
     pager.outcome = Delivered
     await sleep(outbox.DEAD_RETRY_MS / 1000 + SETTLED)
     assert [state for _, state in pager.incidents] == ["resolve", "trigger"]
@@ -190,9 +190,9 @@ async def test_report_goes_once_to_the_channels_that_take_reports(cluster: Alert
             Attachment(name="a.pdf", media_type="application/pdf", content=b"\xff" * outbox.REPORT_BYTES_MAX),
         ),
     )
-    assert [await cluster.desk.send("march", report) for _ in range(2)] == [1, 0]
+    assert [await cluster.service.send("march", report) for _ in range(2)] == [1, 0]
     with pytest.raises(InvalidArgument):
-        await cluster.desk.send("april", replace(report, text="more"))
+        await cluster.service.send("april", replace(report, text="more"))
     await sleep(5)
     assert cluster.receivers["chat"].messages == [replace(report, delivery_id="report-d1")]
     assert cluster.receivers["pager"].messages == []
@@ -210,15 +210,15 @@ async def test_lost_quorum_is_one_incident_and_is_resolved_though_the_senders_re
     assert pager.messages == []
     await sleep(10)
     assert (pager.actions, chat.actions) == (["trigger"] * 2, ["trigger"])
-    assert [alert.rule for alert in (await cluster.desk.look()).alerts] == ["ControlQuorumLost"]
+    assert [alert.rule for alert in (await cluster.service.snapshot()).alerts] == ["ControlQuorumLost"]
     for node in cluster.nodes:
         node.kill()
         node.start()
     cluster.elect(cluster.nodes[0])
     await sleep(10)
     assert (pager.incidents, chat.actions) == ([["dwd-abababab-ControlQuorumLost", "resolve"]], ["trigger", "resolve"])
-    assert [alert.rule async for alert in cluster.desk.store.history()] == ["ControlQuorumLost"]
-    assert [node.memo for node in cluster.nodes] == [None] * 3
+    assert [alert.rule async for alert in cluster.service.store.history()] == ["ControlQuorumLost"]
+    assert [node.outage_file for node in cluster.nodes] == [None] * 3
 
 
 @story
@@ -289,7 +289,7 @@ async def test_leader_alerts_by_itself_while_control_cannot_be_written(cluster: 
     cluster.holding.clear()  # later rounds have nothing to write
     await sleep(120)
     assert pager.actions == chat.actions == ["trigger"]
-    (alert,) = (await leader.desk.look()).alerts
+    (alert,) = (await leader.service.snapshot()).alerts
     assert "n2 leads control, but cannot write to it: no leader has room" in alert.explanation
     cluster.hook = working
     await sleep(70)

@@ -17,6 +17,7 @@ from dwd.features.alerting.engine.core import overrides, states
 from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import RuleOverride
 from dwd.features.alerting.why import explained
+from dwd.features.alerting.wiring import alert_service
 from tests.fakes.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster, AlertNode
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, states_of, story
 
@@ -40,7 +41,7 @@ async def test_alert_goes_through_all_states_and_into_the_history(cluster: Alert
     assert (fired.text, fired.about) == ("Alert a1 fires: Node n9 is down", ("alert/a1", "node/n9"))
     assert (acknowledged.cause, resolved.cause, resolved.kind) == (fired.event, fired.event, "alert.resolved")
     times = ResponseTimes()
-    times.add(await cluster.desk.find(await cluster.desk.look(), "a1"))
+    times.add(await cluster.service.find(await cluster.service.snapshot(), "a1"))
     assert (times.mtta_seconds, times.mttr_seconds) == (pytest.approx(30, abs=2), pytest.approx(41, abs=2))
     assert [row.path.split("/")[1] for row in cluster.records("")] == ["head", "history"]
 
@@ -54,7 +55,9 @@ async def test_pending_alert_shows_fresh_figures(cluster: AlertCluster) -> None:
     await sleep(5)
     cluster.explanation = "It is worse."
     await sleep(25)
-    assert [(one.state, one.explanation) for one in (await cluster.desk.look()).alerts] == [("pending", "It is worse.")]
+    assert [(one.state, one.explanation) for one in (await cluster.service.snapshot()).alerts] == [
+        ("pending", "It is worse.")
+    ]
 
 
 @story
@@ -72,7 +75,9 @@ async def test_nothing_is_sent_twice_or_early_when_a_condition_flaps(cluster: Al
 async def test_a_rule_is_listed_as_not_judged_by_a_node_that_has_not_evaluated_it(cluster: AlertCluster) -> None:
     await sleep(SETTLED)
     for node, expected in zip(cluster.nodes, ("", "the leader of control has reported no result yet"), strict=False):
-        context = SimpleNamespace(host=SimpleNamespace(leader_node=lambda _: None), alerts=node.desk)
+        context = SimpleNamespace(
+            host=SimpleNamespace(leader_node=lambda _: None), components={alert_service: node.service}
+        )
         assert [rule.unjudged for rule in (await list_rules(context, "Disk", forwarded=False)).rules] == [expected]
 
 
@@ -86,7 +91,7 @@ async def test_alerts_neither_fire_nor_end_when_their_rule_cannot_be_judged(clus
     cluster.blind = True
     await sleep(60)
     assert await states_of(cluster) == ["firing", "pending"]
-    assert cluster.nodes[0].desk.evaluation.unjudged["Disk"] == "no numbers"
+    assert cluster.nodes[0].service.evaluation.unjudged["Disk"] == "no numbers"
     cluster.blind = False
     await sleep(5)
     assert await states_of(cluster) == ["firing", "firing"]
@@ -120,7 +125,7 @@ async def test_timers_keep_their_length_when_the_clocks_jump_and_the_leader_chan
 async def test_alert_fires_anew_when_it_is_resolved_by_hand_and_its_cause_remains(cluster: AlertCluster) -> None:
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    await cluster.desk.store.change_in_pieces(
+    await cluster.service.store.change_in_pieces(
         lambda draft: states.resolve(draft, ["Disk"], TEST_RULES, by="ann", comment="")
     )
     await sleep(SETTLED)
@@ -140,7 +145,7 @@ async def test_rule_is_tuned_disabled_and_reset(cluster: AlertCluster) -> None:
 
     await tune(RuleOverride(rule="Disk", for_seconds=0, threshold=7))
     await tune(RuleOverride(rule="Disk", severity=Severity.INFO))
-    assert overrides.in_force(TEST_RULES, (await cluster.ledger()).tunings)["Disk"].threshold == 7
+    assert overrides.in_force(TEST_RULES, (await cluster.stored()).tunings)["Disk"].threshold == 7
     cluster.hold(DISK, disk="1")
     await sleep(5)
     assert [one.severity for one in cluster.receivers["chat"].messages] == [Severity.INFO]
@@ -150,7 +155,7 @@ async def test_rule_is_tuned_disabled_and_reset(cluster: AlertCluster) -> None:
     with pytest.raises(DwError, match="Node takes no threshold"):
         await tune(RuleOverride(rule="Node", threshold=1))
     await tune(RuleOverride(rule="Disk"), reset=True)
-    assert (await cluster.ledger()).tunings == {}
+    assert (await cluster.stored()).tunings == {}
 
 
 @story
@@ -161,7 +166,7 @@ async def test_history_keeps_only_the_latest_alerts(cluster: AlertCluster) -> No
             await sleep(SETTLED)
             cluster.holding.clear()
         await sleep(SETTLED)
-    assert [alert.name async for alert in cluster.desk.store.history()] == ["a2", "a3"]
+    assert [alert.name async for alert in cluster.service.store.history()] == ["a2", "a3"]
 
 
 @story
@@ -169,8 +174,8 @@ async def test_why_says_what_each_alert_waits_for(cluster: AlertCluster) -> None
     cluster.hold(NODE, node="n9")
     cluster.hold(DISK, node="n9", disk="1")
     await sleep(SETTLED)
-    look = await cluster.desk.look()
-    node, disk = (explained(look, alert) for alert in look.alerts)
+    snapshot = await cluster.service.snapshot()
+    node, disk = (explained(snapshot, alert) for alert in snapshot.alerts)
     assert (node.standing, node.subjects) == ("critical, firing: Node n9 is down", ("alert/a1", "node/n9"))
     assert [reason.next for reason in node.reasons] == ["look n9", "dwctl alert ack a1"]
     assert disk.reasons[-1].waits_for == "the end of alert a1"

@@ -148,7 +148,7 @@ async def test_suspicious_query_alerts_for_a_quarter_of_an_hour(alerts: Bench) -
     found = (sql_findings.InjectionFinding(technique=sql_findings.Technique.UNION),)
     await alerts.record(MINUTE, 1, lambda: None)
     await alerts.is_quiet("SqlInjectionSeen")
-    await alerts.record(MINUTE, 1, partial(node.suspicions.report, node.asker().request, found, refused=True))
+    await alerts.record(MINUTE, 1, partial(node.reporter.report, node.requester().request, found, refused=True))
     assert (await alerts.fires("SqlInjectionSeen")).labels == (("technique", "union"),)
     await alerts.resolves("SqlInjectionSeen", lambda: None, more_seconds=15 * MINUTE)
 
@@ -223,25 +223,25 @@ async def test_device_alarms_while_it_hangs_and_while_it_is_read_only(
     async with rig(tmp_path) as (made, device):
         reports, seen, answers = reports_of(device, made.clock), [], threading.Event()
 
-        async def look(*, patience: float = 60) -> None:
+        async def snapshot(*, patience: float = 60) -> None:
             monkeypatch.setattr(devices, "STATS_SECONDS", patience)
             seen[:] = await reports.devices(recount=False)
 
-        await look()
+        await snapshot()
         alerts.report(lambda: node.of_devices(seen))
         await alerts.is_quiet("DeviceHung", "DeviceReadOnly")
         with monkeypatch.context() as disk:
             disk.setattr(made.files.inner, "is_read_only", lambda _: not answers.wait())
-            await look(patience=0.01)
+            await snapshot(patience=0.01)
             answers.set()
         await alerts.fires("DeviceHung")
         made.files.read_only = True
-        await look()
+        await snapshot()
         await alerts.resolves("DeviceHung")
         await alerts.fires("DeviceReadOnly")
         made.files.read_only = False
         await device.reopen()
-        await look()
+        await snapshot()
         await alerts.resolves("DeviceReadOnly")
 
 

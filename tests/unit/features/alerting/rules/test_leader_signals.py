@@ -41,11 +41,11 @@ async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> 
     context.jobs.live.return_value = [job]
     for renewed_hours_ago, job.done, stalled_hours in ((2, 0, 2), (0, 0, 2), (0, 1, 0)):
         job.updated = stamp_of(CLOCK.unix_ms() - renewed_hours_ago * 3_600_000)
-        assert await reported(StateWatch(context, patient_jobs=()), gauges.JOB_STALLED) // 3_600 == stalled_hours
+        assert await reported(StateWatch(context, waiting_jobs=()), gauges.JOB_STALLED) // 3_600 == stalled_hours
 
 
 async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    watch, answer = StateWatch(context, patient_jobs=()), pb.RaftStatusReply()
+    watch, answer = StateWatch(context, waiting_jobs=()), pb.RaftStatusReply()
     monkeypatch.setattr(raft_status, "_ask", AsyncMock(return_value=answer))
     shards = [one.group for one in context.meta.view.topology().shard_map.ranges]
     assert await reported(watch, gauges.LEADERLESS) == 0
@@ -61,7 +61,7 @@ async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkey
 
 
 async def test_dead_shards_are_counted_when_a_node_stays_silent(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    watch, ask = StateWatch(context, patient_jobs=()), AsyncMock()
+    watch, ask = StateWatch(context, waiting_jobs=()), AsyncMock()
     monkeypatch.setattr(raft_status, "_ask", ask)
     shards = [pb.RaftReplica(group=one.group) for one in context.meta.view.topology().shard_map.ranges]
     await context.meta.control(add_node(2), deadline=soon())

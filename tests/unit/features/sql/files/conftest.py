@@ -34,10 +34,10 @@ def user(name: str, **changes: Any) -> Requester:
     request = Request(
         door=Interface.REST, id="q1", who=f"user/{name}", action="sql:Query", headers={"x-dwd-purpose": "legal"}
     )
-    asker = Requester(
+    requester = Requester(
         request=request, caller=Caller(user=name, access_key="K", admin=False), role=None, confirm=_in_force
     )
-    return replace(asker, **changes)
+    return replace(requester, **changes)
 
 
 def operator(role: Role) -> Requester:
@@ -72,12 +72,12 @@ class Lake:
         self.access = ObjectAccess(
             objects=node.service, middleware=self.middleware, clock=self.clock, keep_rate=self._keep_rate
         )
-        self.yielding = ReadThrottle(self.middleware, self.clock)
+        self.throttle = ReadThrottle(self.middleware, self.clock)
         self.cache_bytes = 0
         self.recent = RangeCache(self.clock, lambda: self.cache_bytes)
 
-    def files(self, asker: Requester = OWNER) -> QueryFiles:
-        return QueryFiles(asker, self.access, self.yielding, self.recent)
+    def files(self, requester: Requester = OWNER) -> QueryFiles:
+        return QueryFiles(requester, self.access, self.throttle, self.recent)
 
     async def put(self, key: str, data: bytes = b"x", **how: Any) -> None:
         await self.node.service.put(ADMIN, "bkt", key, BytesBody(data), headers=ObjectHeaders(), deadline=soon(), **how)

@@ -235,7 +235,7 @@ async def test_queries_read_one_small_piece_at_a_time_while_clients_are_served(l
     shelf.reads.clear()
     shelf.read_gate = asyncio.Event()
     reading = asyncio.gather(one.read("bkt/large", 0, length), other.read("bkt/large", 1, length))
-    await until(lambda: shelf.reads and lake.yielding._room.waiting)
+    await until(lambda: shelf.reads and lake.throttle._room.waiting)
     shelf.read_gate.set()
     assert await reading == [LARGE[:length], LARGE[1 : length + 1]]
     assert [size for _, _, size in shelf.reads] == [SMALL_PIECE_BYTES] * 4

@@ -71,8 +71,8 @@ async def test_view_tells_no_more_than_its_files_would(lake: Lake, monkeypatch: 
     for name, pattern in patterns.items():
         await views.create(view(name, pattern), replacing=False, by="op")
 
-    async def seen(asker: Requester, *, in_scope: bool = True) -> str:
-        found = await views.visible(asker, lambda _: in_scope)
+    async def seen(requester: Requester, *, in_scope: bool = True) -> str:
+        found = await views.visible(requester, lambda _: in_scope)
         return " ".join(one.name.upper() if one.columns else one.name for one in found)
 
     assert await seen(OWNER) == "CLOSED EXACT LISTED OPEN"

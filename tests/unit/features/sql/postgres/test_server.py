@@ -156,7 +156,7 @@ async def test_libpq_signs_in_with_channel_binding_and_its_queries_carry_the_pur
     async with await door.connect(**strict, options="-c dwd.purpose=treatment") as connection:
         assert await (await connection.execute("rows 2")).fetchall() == [("0",), ("1",)]
         await connection.execute("set dwd.purpose = payment; rows 0")
-    [signed], [first, second] = door.requests, [asker.request for asker, _ in door.queries.asked]
+    [signed], [first, second] = door.requests, [requester.request for requester, _ in door.queries.asked]
     assert (signed.door, signed.effect, signed.who, signed.tls_version) == ("postgres", "sign-in", "user/ann", "1.3")
     assert [one.headers["x-dwd-purpose"] for one in (first, second)] == ["treatment", "payment"]
     assert len({signed.id, first.id, second.id}) == 3

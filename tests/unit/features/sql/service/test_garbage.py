@@ -25,7 +25,7 @@ def kept() -> int:
 @pytest.mark.parametrize("ending", ["done", "left", "cancelled", "failed"])
 def test_nothing_large_of_a_query_waits_for_the_collector(sql: Sql, ending: str) -> None:
     async def ask(node: Node) -> None:
-        async with node.queries.run(node.asker(), Statement(text="from range(20000)")) as parts:
+        async with node.queries.run(node.requester(), Statement(text="from range(20000)")) as parts:
             async for part in parts:
                 if isinstance(part, Batch) and ending == "left":
                     return

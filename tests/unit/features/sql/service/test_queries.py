@@ -76,7 +76,7 @@ async def test_no_literal_and_no_value_is_kept_however_a_query_ends(node: Node) 
             ),
         ):
             await node.ask(text, parameters={"hunter2": "hunter2"})
-        await node.suspicions.work()
+        await node.reporter.work()
     assert len(acts(node)) == 4
     assert logs
     assert node.control.events
@@ -106,7 +106,9 @@ async def test_query_reads_nothing_when_a_check_of_the_seam_refuses_it(node: Nod
 @on_a_node
 async def test_bug_ends_only_its_query_and_tells_nothing_of_itself(node: Node) -> None:
     with pytest.raises(DwError, match=r"sql\.internal") as caught:
-        async with node.queries.run(node.asker(), Statement(text=node.script("x", error=KeyError("/srv")))) as parts:
+        async with node.queries.run(
+            node.requester(), Statement(text=node.script("x", error=KeyError("/srv")))
+        ) as parts:
             _ = [part async for part in parts]
     assert "/srv" not in str(caught.value)
     assert await node.ask() == "done"
@@ -136,7 +138,7 @@ def test_query_gives_up_its_worker_while_its_client_does_not_read(
     @on_a_node
     async def play(node: Node) -> None:
         text = node.script("x", batches=(b"[1]\n", b"[2]\n"))
-        async with node.queries.run(node.asker(), Statement(text=text)) as parts:
+        async with node.queries.run(node.requester(), Statement(text=text)) as parts:
             await anext(parts)
             harm(node)
             await asyncio.sleep(seconds / 2)
@@ -160,7 +162,7 @@ def test_rows_that_clients_do_not_take_are_bounded_after_their_queries_have_ende
         large = node.script("large", batches=(b"[1234567]\n",))
         async with AsyncExitStack() as stack:
             for user, code in (("ann", "done"), ("ann", "sql.busy"), ("bob", "sql.busy")):
-                parts = await stack.enter_async_context(node.queries.run(node.asker(user), Statement(text=large)))
+                parts = await stack.enter_async_context(node.queries.run(node.requester(user), Statement(text=large)))
                 _ = await anext(parts), await anext(parts)
                 assert await node.ask(large, user) == code
             assert node.queries.history[-1].code == "sql.busy"
@@ -320,7 +322,7 @@ async def test_flood_of_suspicious_queries_floods_neither_control_nor_the_findin
         await node.ask(text, f"u{number % 100}")
     assert (len(acts(node, "security:Finding")), node.control.commands) == (USERS_MAX, [])
     await asyncio.sleep(PERIOD_SECONDS + 1)
-    await node.suspicions.work()
+    await node.reporter.work()
     assert [event.about for event in node.control.events] == [("user/u0",)]
     assert acts(node, "security:Finding")[-1].detail.endswith("count=3")
 
@@ -330,10 +332,10 @@ async def test_event_waits_while_control_has_no_quorum(node: Node) -> None:
     await node.ask(node.script("a", findings=IN_TEXT))
     node.control.quorum = False
     with pytest.raises(Unavailable):
-        await node.suspicions.work()
+        await node.reporter.work()
     node.control.quorum = True
     for _ in range(2):
-        await node.suspicions.work()
+        await node.reporter.work()
     assert [event.kind for event in node.control.events] == ["sql.suspicious"]
 
 
@@ -399,7 +401,7 @@ def test_last_room_for_large_rows_is_for_a_user_who_has_none(monkeypatch: pytest
         large = node.script("large", batches=(b"[1234567]\n",))
         async with AsyncExitStack() as stack:
             for user in ("ann", "ann", "bob"):
-                parts = await stack.enter_async_context(node.queries.run(node.asker(user), Statement(text=large)))
+                parts = await stack.enter_async_context(node.queries.run(node.requester(user), Statement(text=large)))
                 _ = await anext(parts), await anext(parts)
             assert [await node.ask(large, user) for user in ("bob", "eve")] == ["sql.busy", "done"]
 
@@ -413,7 +415,7 @@ def test_stalled_client_gives_way_when_the_node_is_full(monkeypatch: pytest.Monk
     @on_a_node
     async def play(node: Node) -> None:
         monkeypatch.setattr(servicer, "peer_of", str)
-        monkeypatch.setattr(servicer, "operator_asker", lambda _, user: node.asker(user))
+        monkeypatch.setattr(servicer, "operator_requester", lambda _, user: node.requester(user))
         large = node.script("large", batches=(b"[1234567]\n",))
         grpc: Any = servicer.SqlServicer(cast("Any", None), node.queries)
         calls = [grpc.RunQuery(RunQueryRequest(text=large), user) for user in ("bob", "ann", "ann", "eve")]

@@ -19,8 +19,7 @@ from dwd.features.sql.core.ranges import beginning
 from dwd.features.sql.core.scans import Scan, encode_scan
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.ports import Requester
-from dwd.features.sql.tables.rights import OF_TABLES
-from dwd.features.sql.tables.system_tables import SystemTables
+from dwd.features.sql.tables.system_tables import SystemTables, operator_tables
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.rows import Role, TokenScope
 from dwd.net.middleware.chain import Middleware
@@ -52,11 +51,10 @@ class Bench:
     def pages(self, who: Caller | Role, scan: Scan, scopes: tuple[TokenScope, ...] = ()) -> AsyncIterator[bytes]:
         role, caller = (who, OPERATOR) if isinstance(who, Role) else (None, who)
         request = Request(door=Interface.REST, who="token/t" if role else f"user/{caller.user}")
-        asker = Requester(request=request, caller=caller, role=role, confirm=_confirmed, scopes=scopes)
+        requester = Requester(request=request, caller=caller, role=role, confirm=_confirmed, scopes=scopes)
         context: Any = SimpleNamespace(meta=self.node.meta, regions=SimpleNamespace(objects=self.node.context))
-        return SystemTables(context, self.middleware, ReadThrottle(self.middleware, CLOCK), asker).scan(
-            encode_scan(scan)
-        )
+        context.middleware = self.middleware
+        return SystemTables(context, ReadThrottle(self.middleware, CLOCK), requester).scan(encode_scan(scan))
 
     async def cells(self, who: Caller | Role, scan: Scan, scopes: tuple[TokenScope, ...] = ()) -> list[str | None]:
         """Returns the last column."""
@@ -190,7 +188,7 @@ async def test_roles_decide_tables_and_columns(bench: Bench) -> None:
     for who, scan in ((Role.AUDITOR, of_objects("tags")), (OWNER, Scan(table="buckets", columns=("size",)))):
         with pytest.raises(DwError, match="makes no sense"):
             await bench.cells(who, scan)
-    for table in OF_TABLES:
+    for table in operator_tables():
         with pytest.raises(PermissionDenied, match="only operators"):
             await bench.cells(
                 replace(OWNER, admin=True), Scan(table=table, columns=("name" if table == "slo" else "time",))

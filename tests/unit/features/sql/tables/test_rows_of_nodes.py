@@ -17,13 +17,14 @@ from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import BlockId, GroupId, NodeId
 from dwd.base.units import DAY_MS, UNIX_MS_MAX
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
+from dwd.features.audit.sql_table import audit_rows
+from dwd.features.metrics import catalogue
+from dwd.features.metrics.sql_table import metric_rows, spans
 from dwd.features.sql.api import repair_history
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import Range, complement, point, time_value
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables import events
-from dwd.features.sql.tables.audit import audit_rows
-from dwd.features.sql.tables.metrics import metric_rows, spans
 from dwd.runtime.observability.query import Answer, Query, Span
 from tests.fakes.history_node import MIDNIGHT_MS, HistoryNode
 from tests.fakes.manual_clock import ManualClock
@@ -90,7 +91,7 @@ async def test_metrics_have_a_row_a_minute_and_need_every_node_that_is_asked_for
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = HistoryNode(tmp_path / "history")
-    monkeypatch.setattr("dwd.runtime.observability.metrics.instruments", lambda: [node.requests])
+    monkeypatch.setattr(catalogue, "instruments", lambda: {node.requests.name: node.requests})
     period = {"time": (Range(time_value(MIDNIGHT_MS + 1), time_value(UNIX_MS_MAX)),)}
     scan = Scan(table="metrics", columns=("increase",), filter=(period | {"node": complement((point(b"n2"),))},))
     with closing(node.archive):
@@ -111,7 +112,7 @@ async def test_names_of_metrics_and_an_empty_past_cost_few_calls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = HistoryNode(tmp_path / "history")
-    monkeypatch.setattr("dwd.runtime.observability.metrics.instruments", lambda: [node.requests, node.level])
+    monkeypatch.setattr(catalogue, "instruments", lambda: {one.name: one for one in (node.requests, node.level)})
     scan = Scan(table="metrics", columns=("name",), filter=({"node": (point(b"n1"),)},))
     with closing(node.archive):
         await node.local.begin()

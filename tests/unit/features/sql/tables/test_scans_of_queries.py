@@ -13,15 +13,15 @@ from dwd.base.units import DAY_MS
 from dwd.features.sql.core.catalogue import Catalogue
 from dwd.features.sql.core.scans import RANGES_MAX, Scan, decode_scan
 from dwd.features.sql.core.statements import Mode, Statement, Value
-from dwd.features.sql.core.tables import TABLES
 from dwd.features.sql.guard.check import check
+from dwd.features.sql.tables.system_tables import all_tables
 from dwd.features.sql.worker.tables.binding import bind_tables
 from dwd.features.sql.worker.tables.constants import Constants
 from dwd.features.sql.worker.tables.pushdown import scan_of
 from tests.fakes.memory_tables import MemoryTables
 from tests.fakes.sql_worker import Sql
 
-CATALOGUE = Catalogue(tables=TABLES)
+CATALOGUE = Catalogue(tables=all_tables())
 
 
 def scan(text: str, **parameters: Value) -> Scan:
@@ -171,4 +171,4 @@ def test_explain_shows_the_scan_and_reads_nothing(sql: Sql) -> None:
 )
 def test_daemon_refuses_a_scan_that_makes_no_sense(asked: object) -> None:
     with pytest.raises(DwError, match="makes no sense"):
-        decode_scan(json.dumps(asked).encode(), TABLES)
+        decode_scan(json.dumps(asked).encode(), all_tables())

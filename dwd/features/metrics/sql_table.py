@@ -13,10 +13,12 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_SECONDS
 from dwd.features.metrics import catalogue
 from dwd.features.metrics.resolutions import RESOLUTIONS
+from dwd.features.metrics.wiring import cluster_history
+from dwd.features.sql.core.errors import silent
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import holds
-from dwd.features.sql.core.scans import Scan
-from dwd.features.sql.tables.nodes import silent
+from dwd.features.sql.core.scans import OperatorTable, Scan
+from dwd.features.sql.core.tables import INTEGER, MAP, NUMBER, TEXT, TIME, table
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import NODE, Answer, MetricHistory, Query, Read, Span
 
@@ -39,6 +41,24 @@ _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
 }
 """How each column of each kind is read. The first is always read, and a row exists where it has a value."""
 
+METRICS = table(
+    "metrics",
+    "The history of metrics. Each series has a row a minute for 14 days, and a row an hour before that.",
+    ("time", TIME, "The end of the minute or the hour."),
+    ("name", TEXT, "The metric, as `dwctl metrics list` names it."),
+    ("node", TEXT, "The name of the node that recorded it."),
+    ("labels", MAP, "The other labels of the series."),
+    ("kind", TEXT, "counter, gauge or histogram."),
+    ("seconds", INTEGER, "The length of the row's time: 60 or 3600."),
+    ("value", NUMBER, "The mean of a gauge or a histogram, and the rate per second of a counter."),
+    ("increase", NUMBER, "What a counter gained, or how many values a histogram recorded."),
+    ("min", NUMBER, "The least value of a gauge."),
+    ("max", NUMBER, "The greatest value of a gauge."),
+    ("p50", NUMBER, "The median of a histogram."),
+    ("p99", NUMBER, "The 99th percentile of a histogram."),
+    pushed_down=("time", "name", "node"),
+)
+
 
 async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Raises Unavailable if a node that the filter admits does not answer."""
@@ -50,7 +70,7 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
             raise silent(missing)
         return answer
 
-    for instrument in (one for one in metrics.instruments() if holds(names, one.name)):
+    for instrument in (one for one in catalogue.instruments().values() if holds(names, one.name)):
         queries = _queries(instrument, scan)
         first = next(iter(queries.values()))
         if scan.distinct and _OF_SERIES.issuperset(scan.columns):
@@ -124,3 +144,8 @@ def _rows(instrument: metrics.Instrument, columns: list[str], span: Span, answer
             if series.values[point] is not None:
                 numbers = {column: found[point] for column, found in zip(columns, values, strict=True) if found}
                 yield {**same, **numbers, "time": answer.times_ms[point]}
+
+
+TABLE = OperatorTable(
+    METRICS, "Metrics/QueryMetrics", lambda context, scan: metric_rows(cluster_history(context), context.clock, scan)
+)

@@ -1,0 +1,41 @@
+"""Describes how a node is set up on its machine.
+
+Hazard: a `Listener` travels between nodes as JSON. It may only gain fields, and those need defaults.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Fallback(StrEnum):
+    """Names a fast path that is off. Fields hold it as text, because a later release may know more of them."""
+
+    CACHED_READS = "RWF_NOWAIT"
+    FALLOCATE = "fallocate"
+    REFLINKS = "reflink"
+    DROP_CACHE = "posix_fadvise"
+    GATHERED_WRITES = "pwritev"
+    ERASURE_CODING = "ISA-L"
+    CRC32C = "native CRC32C"
+    CRC64 = "native CRC64"
+    PROTOBUF = "native protobuf"
+    MALLOC_TRIM = "malloc_trim"
+    TCP_INFO = "TCP_INFO"
+    LANDLOCK = "Landlock"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Listener:
+    """An HTTP listener. `name` is its key in `[listen]`."""
+
+    name: str
+    address: str
+    loopback: bool
+    encrypted: bool
+    """It has a certificate, or is declared to stand behind a proxy that has one."""
+    certificate: str = ""
+    """The path of its certificate."""
+    begins_unix_ms: int = 0
+    ends_unix_ms: int = 0

@@ -1,0 +1,31 @@
+"""Sends through the stored channels. The vendors' code is not loaded while there is no channel."""
+
+from __future__ import annotations
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError, NotFound
+from dwd.features.alerting.channels.core.channel import Channel
+from dwd.features.alerting.channels.core.notification import Notification, Outcome, Refused, Retry
+from dwd.features.alerting.channels.store import ChannelStore
+from dwd.runtime import lazy
+
+
+class ChannelSender:
+    """The `ChannelPort` of a daemon."""
+
+    def __init__(self, store: ChannelStore, clock: Clock) -> None:
+        self._store, self._clock = store, clock
+
+    def known(self) -> tuple[Channel, ...]:
+        return self._store.known()
+
+    async def send(self, channel: str, notification: Notification) -> Outcome:
+        try:
+            found, secrets = self._store.open_known(channel)
+            deliver = await lazy.load("dwd.features.alerting.channels.sender:deliver")
+        except NotFound as error:
+            return Refused(reason=error.message, hint=error.hint)
+        except DwError as error:  # the keyring or the copy of control may be a moment behind
+            return Retry(reason=error.message)
+        outcome: Outcome = await deliver(found, secrets, notification, clock=self._clock)
+        return outcome

@@ -1,0 +1,68 @@
+"""Checks that somebody would hear of trouble."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from dwd.base.units import counted, first_few
+from dwd.features.alerting.engine.core.outbox import dead_letters
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.context import FeatureContext
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.facts import Facts
+
+SOURCE = "alerts"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alerting:
+    """Who would hear of an alert."""
+
+    channels: int = 0
+    unheard: tuple[str, ...] = ()
+    """The critical rules whose alerts no channel would be sent."""
+    dead_letters: Mapping[str, int] = field(default_factory=dict)
+    """By channel."""
+
+
+async def _gather(context: FeatureContext) -> Alerting:
+    snapshot = await alert_service(context).snapshot(nearby=True)
+    dead = dead_letters(snapshot.stored.deliveries.values())
+    return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unheard_rules(), dead_letters=dead)
+
+
+@check(
+    "no-alert-channel",
+    "Alerts reach nobody",
+    "A failure is noticed only when somebody looks, or when a second one follows.",
+    SOURCE,
+)
+def no_alert_channel(facts: Facts) -> Iterator[DoctorFinding]:
+    if (alerting := facts.of_features.get(SOURCE)) is None:
+        return
+    if not alerting.channels:
+        finding = warning if facts.objects else advice
+        yield finding(
+            "cluster",
+            "there is no channel for alerts",
+            "dwctl alert channels add pager pagerduty --secret-file key.txt",
+        )
+    elif alerting.unheard:
+        evidence = f"no channel takes the critical alerts of {first_few(alerting.unheard, 3)}"
+        yield warning("cluster", evidence, "dwctl alert channels list")
+
+
+@check(
+    "undelivered-alerts",
+    "Messages about alerts were given up",
+    "Whoever relies on the channel has missed an alert, or still sees one that is over.",
+    SOURCE,
+)
+def undelivered_alerts(facts: Facts) -> Iterator[DoctorFinding]:
+    for channel, count in facts.of_features[SOURCE].dead_letters.items() if SOURCE in facts.of_features else ():
+        evidence = f"it has {counted(count, 'dead letter')}"
+        yield warning(f"channel {channel}", evidence, f"dwctl alert outbox list --channel {channel}")
+
+
+CHECKS = FeatureChecks(checks=(no_alert_channel, undelivered_alerts), sources={SOURCE: _gather})

@@ -1,0 +1,81 @@
+"""The table `audit`, newest first. Its records are checked against their hashes, as those of `dwctl audit` are."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Iterable, Mapping
+
+from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
+from dwd.base.formats.audit.records import Record
+from dwd.base.ids import NodeId, hex_id
+from dwd.features.audit.recording.core.queries import MATCHED, Query
+from dwd.features.audit.retention.full_log import FullLog
+from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.context import FeatureContext
+from dwd.features.sql.core.errors import stale_table
+from dwd.features.sql.core.pages import Row
+from dwd.features.sql.core.scans import OperatorTable, Scan
+from dwd.features.sql.core.tables import INTEGER, TEXT, TIME, table
+
+PAGE_RECORDS = 100
+"""So many of the largest records still fit a page."""
+_COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELDS}
+"""`user` is a function in SQL."""
+
+AUDIT = table(
+    "audit",
+    "The audit trail, with its sealed records. A text that does not apply is NULL.",
+    ("sequence", INTEGER, "The number of the record in the chain."),
+    ("time", TIME, "When it happened, by the clock of the node that saw it."),
+    ("node", TEXT, "The name of that node, or its id once it has left."),
+    ("kind", TEXT, "Such as admin, sign-in, read or write."),
+    ("outcome", TEXT, "ok, refused, failed or begun."),
+    ("action", TEXT, "Such as s3:PutObject."),
+    ("door", TEXT, "How the request came, such as s3 or rest."),
+    ("who", TEXT, "Such as user/alice or operator/bob."),
+    ("credential", TEXT, "The id of the access key, token or session."),
+    ("certificate", TEXT, "The hash of an operator's public key."),
+    ("address", TEXT, "The caller's IP address."),
+    ("bucket", TEXT, "The bucket that was acted on."),
+    ("target", TEXT, "The key, or the name of whatever else was acted on."),
+    ("request_id", TEXT, "Records of one request share it."),
+    ("code", TEXT, "The code of the error."),
+    ("purpose", TEXT, "Why protected data was used."),
+    ("before", TEXT, "The setting or the policy before a change."),
+    ("after", TEXT, "The same after the change."),
+    ("detail", TEXT, "What else the door has told."),
+    ("hash", TEXT, "The hash of the record, in hex."),
+    pushed_down=("time", "kind", "outcome", "action", "who", "credential", "address", "bucket", "request_id"),
+)
+
+
+async def audit_rows(history: FullLog, nodes: Mapping[NodeId, str], scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    """Raises what `FullLog` raises, and Unavailable while the trail has no quorum."""
+    since, until = scan.period()
+    texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
+    query = Query(since_ms=since, until_ms=until, newest_first=True, **texts)
+    if (await history.head())[1]:
+        raise stale_table("audit", "dwctl audit")
+    cursor, more = 0, since < until
+    while more:
+        page = await history.query(query, cursor=cursor, limit=PAGE_RECORDS)
+        yield (_row(record, nodes) for record in page.records)
+        cursor, more = page.cursor, bool(page.cursor)
+
+
+def _row(record: Record, nodes: Mapping[NodeId, str]) -> Row:
+    unix_ms, texts = split_event(record.body)
+    return {
+        "sequence": record.sequence,
+        "time": unix_ms,
+        "node": nodes.get(record.node) or hex_id(record.node),
+        "hash": record.hash.hex(),
+        **{column: text or None for column, text in zip(_COLUMN_OF.values(), texts, strict=True)},
+    }
+
+
+def _scan(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+    nodes = {row.node: row.name for row in context.meta.view.topology().nodes}
+    return audit_rows(retention_context(context).history, nodes, scan)
+
+
+TABLE = OperatorTable(AUDIT, "Audit/QueryAudit", _scan)

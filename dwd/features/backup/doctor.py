@@ -1,0 +1,74 @@
+"""Checks that objects are backed up, and that the policies keep up."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.base.units import first_few
+from dwd.features.backup.api.backups import policy_infos
+from dwd.features.backup.wiring import dr_context
+from dwd.features.context import FeatureContext
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.facts import Facts, Source
+
+SOURCE = "backups"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Backup:
+    """A policy. An empty `bucket` stands for the whole cluster."""
+
+    name: str
+    bucket: str = ""
+    automatic: bool = True
+    alarms: tuple[str, ...] = ()
+
+
+async def _gather(context: FeatureContext) -> tuple[Backup, ...]:
+    return tuple(
+        Backup(
+            name=one.name,
+            bucket=one.settings.bucket,
+            automatic=bool(one.settings.schedule) or one.settings.continuous,
+            alarms=tuple(one.alarms),
+        )
+        for one in await policy_infos(dr_context(context))
+    )
+
+
+@check(
+    "no-backup",
+    "Objects are not backed up",
+    "Redundancy does not bring back what was deleted by mistake, or lost with the site.",
+    SOURCE,
+    Source.CONTROL,
+)
+def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
+    if SOURCE in facts.missing or not facts.objects:
+        return
+    command = "dwctl backup policy set nightly --repo REPO --schedule daily"
+    covered = {backup.bucket for backup in facts.of_features.get(SOURCE, ())}
+    left_out = [bucket.name for bucket in facts.buckets if bucket.name not in covered]
+    if not covered:
+        yield warning("cluster", f"no policy saves its objects, of which there are {facts.objects:,}", command)
+    elif "" not in covered and left_out:
+        yield advice("cluster", f"no policy saves the buckets {first_few(left_out)}", command)
+
+
+@check(
+    "backup-late",
+    "A backup policy does not keep up",
+    "A restore would lose more than the policy promises.",
+    SOURCE,
+)
+def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
+    for backup in facts.of_features.get(SOURCE, ()):
+        subject = f"policy {backup.name}"
+        for alarm in backup.alarms:
+            yield warning(subject, alarm.removeprefix(f"{subject}: "), f"dwctl backup policy show {backup.name}")
+        if not backup.automatic:
+            yield advice(subject, "it runs only by hand", f"dwctl backup policy set {backup.name} --schedule daily")
+
+
+CHECKS = FeatureChecks(checks=(no_backup, backup_late), after="survival-goal", sources={SOURCE: _gather})

@@ -1,0 +1,82 @@
+"""Lists metrics and answers the queries of operators."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import InvalidArgument
+from dwd.base.work import Work
+from dwd.features.metrics import catalogue
+from dwd.features.metrics.api.cluster import SPAN_SECONDS, ClusterHistory
+from dwd.features.metrics.api.messages import query_message, query_of, require_modest, span_of
+from dwd.features.metrics.evaluation import VALUES_A_PIECE, too_large
+from dwd.features.metrics.promql import duration, promql
+from dwd.pb.admin.v1 import metrics_pb2 as pb
+from dwd.runtime.observability.prometheus_names import prometheus_name
+from dwd.runtime.observability.query import Answer, Query, Span
+from dwd.runtime.turns import in_turns
+
+NOW_SECONDS = 3.0
+"""How long the nodes are waited for when a single point is asked for."""
+POINTS_A_REPLY_MAX = 100_000
+
+
+def list_metrics(request: pb.ListMetricsRequest) -> pb.ListMetricsReply:
+    wanted = request.containing.casefold()
+    return pb.ListMetricsReply(
+        metrics=[
+            pb.MetricInfo(
+                name=one.name,
+                kind=catalogue.kind(one),
+                unit=one.unit,
+                description=one.description,
+                labels=one.labels,
+                prometheus_name=prometheus_name(one),
+            )
+            for one in catalogue.instruments().values()
+            if wanted in one.name or wanted in one.description.casefold()
+        ]
+    )
+
+
+async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.QueryMetricsRequest) -> pb.QueryMetricsReply:
+    if not request.queries:
+        raise InvalidArgument("metrics.query", "no query was given", hint="name a metric in `queries`")
+    require_modest(request)
+    queries, span = tuple(map(_checked, request.queries)), span_of(request)
+    seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS
+    answer = await history.ask(queries, span, clock.monotonic() + seconds)
+    return await in_turns(_reply(queries, span, answer))
+
+
+def _checked(message: pb.MetricQuery) -> Query:
+    """Fills in the defaults, and refuses what the metric cannot answer. Raises InvalidArgument and NotFound."""
+    instrument = catalogue.declared(query_of(message).metric)
+    query = replace(query_of(message, catalogue.reads(instrument)[0]), metric=instrument.name)
+    catalogue.require_answerable(query, instrument)
+    return query
+
+
+def _reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work[pb.QueryMetricsReply]:
+    times = answer.times_ms
+    reply = pb.QueryMetricsReply(
+        start_unix_ms=times[0], end_unix_ms=times[-1], step_seconds=span.step, unreachable=answer.unreachable
+    )
+    points = 0
+    for query, found in zip(queries, answer.results, strict=True):
+        result = reply.results.add(
+            query=query_message(query),
+            unit=catalogue.unit_of(catalogue.declared(query.metric), query.read),
+            promql=promql(query, window=duration(span.step)),
+        )
+        for series in found:
+            told = result.series.add(labels=series.labels)
+            for at, value in zip(times, series.values, strict=True):
+                if value is not None:
+                    told.points.add(unix_ms=at, value=value)
+            if (points := points + len(times)) > POINTS_A_REPLY_MAX:
+                raise too_large(query)
+            if points % VALUES_A_PIECE < len(times):
+                yield
+    return reply

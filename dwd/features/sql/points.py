@@ -1,0 +1,12 @@
+"""Where other features add system tables."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dwd.api.plugins.feature import ExtensionPoint
+
+if TYPE_CHECKING:
+    from dwd.features.sql.core.scans import OperatorTable
+
+SQL_TABLES: ExtensionPoint[OperatorTable] = ExtensionPoint()

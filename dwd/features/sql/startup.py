@@ -1,0 +1,36 @@
+"""The part of SQL that every node runs. `wiring` builds the rest when SQL is first used."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from typing import TYPE_CHECKING
+
+from dwd.features.sql.core.findings import Technique
+from dwd.runtime.observability.metrics import Audience, counter, gauge
+
+if TYPE_CHECKING:
+    from dwd.features.context import FeatureContext
+
+BUILT = "sql.query_service"
+"""The key of the query service in `FeatureContext.components`, once it is built."""
+
+SUSPICIOUS = counter(
+    "dwd.sql.suspicious",
+    "Queries in which the injection watch found something, by the first technique that it found",
+    "{query}",
+    labels=("technique",),
+    needed_by=Audience.ON_CALL,
+)
+_OPEN = gauge(
+    "dwd.sql.open", "Queries that wait for a slot or run", "{query}", labels=("state",), needed_by=Audience.ON_CALL
+)
+_NONE_OPEN = ((0, {"state": "running"}), (0, {"state": "waiting"}))
+
+
+async def start(context: FeatureContext) -> None:
+    await asyncio.to_thread(shutil.rmtree, context.paths.sql, ignore_errors=True)  # spills that a crash has left
+    for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
+        SUSPICIOUS.add(0, technique=technique.value)
+    built = context.components
+    context.stack.callback(_OPEN.watch(lambda: built[BUILT].readings() if BUILT in built else _NONE_OPEN))

@@ -1,0 +1,58 @@
+"""Checks that no upgrade was left unfinished."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from dwd.features.context import FeatureContext
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.checks.nodes import nodes_by_value
+from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.features.upgrade.core.status import Waits
+from dwd.features.upgrade.progress import upgrade_progress
+
+SOURCE = "upgrade"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Upgrade:
+    """An upgrade that is not over."""
+
+    summary: str
+    halted: bool = False
+    unfinalized: bool = False
+
+
+async def _gather(context: FeatureContext) -> Upgrade | None:
+    found = upgrade_progress(context.meta, context.clock)
+    if found.waits is Waits.NOTHING:
+        return None
+    halted, unfinalized = found.waits is Waits.OPERATOR, found.waits is Waits.FINALIZING
+    return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
+
+
+@check(
+    "version-mix",
+    "Nodes run different versions",
+    "What the newer version adds stays off until every node has it and the upgrade is finalised.",
+    Source.STATUS,
+)
+def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
+    spread = nodes_by_value({node.name: node.version for node in facts.nodes if node.version})
+    if spread:
+        yield (advice if facts.of_features.get(SOURCE) else warning)("cluster", spread, "dwctl upgrade status")
+
+
+@check(
+    "upgrade-left",
+    "An upgrade waits for an operator",
+    "What the new release adds stays off, and no other upgrade can begin.",
+    SOURCE,
+)
+def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
+    if (upgrade := facts.of_features.get(SOURCE)) and (upgrade.halted or upgrade.unfinalized):
+        yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
+
+
+CHECKS = FeatureChecks(checks=(version_mix, upgrade_left), after="clock", sources={SOURCE: _gather})

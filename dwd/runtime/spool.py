@@ -1,0 +1,41 @@
+"""Keeps batches on disk until they are delivered, one file for each. The caller defines their format."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from dwd.runtime.files import Files
+
+
+class SpoolDirectory:
+    """It is created at the first write. Every method blocks, and raises what `Files` raises."""
+
+    def __init__(self, files: Files, path: Path) -> None:
+        self._files, self.path = files, path
+
+    def recover(self, pattern: re.Pattern[str], *, keep: str = "") -> Iterator[re.Match[str]]:
+        """Yields the names that match. Removes all others but `keep`, because interrupted writes have left them."""
+        for name in self._files.list(self.path) if self._files.exists(self.path) else ():
+            if match := pattern.fullmatch(name):
+                yield match
+            elif name != keep:
+                self.remove(name)
+
+    def has(self, name: str) -> bool:
+        return self._files.exists(self.path / name)
+
+    def read(self, name: str) -> bytes:
+        """Returns no bytes for a file that is gone."""
+        return self._files.read(self.path / name) if self.has(name) else b""
+
+    def write(self, name: str, content: bytes) -> None:
+        """Replaces the file atomically and durably."""
+        if not self._files.exists(self.path):
+            self._files.make_directory(self.path)
+        self._files.write_durably(self.path / name, content)
+
+    def remove(self, name: str) -> None:
+        if self.has(name):
+            self._files.remove(self.path / name)
