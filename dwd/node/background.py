@@ -30,16 +30,21 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.events.build import reporter
 from dwd.cluster.failover.context import LocalContext
+from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.cluster.sharding.context import ShardContext
+from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.jobs.sweep import FenceSweeper
+from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.meta.rpc.state_check import GrpcStateCheck
+from dwd.meta.view import WATCHED
 from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.deletion import DeletionWorker
+from dwd.meta.workers.leaderships import LeadershipWorker
 from dwd.meta.workers.liveness import LivenessWorker
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.meta.workers.scan import SCAN_PACE, ScanWorker
@@ -57,13 +62,13 @@ from dwd.node.job_runner import is_finalizing, job_runner
 from dwd.node.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.node.object_workers import object_workers
+from dwd.node.object_workers import lifecycle_workers, notification_workers
 from dwd.node.objects import block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.remote_tiers import open_remotes, tiers_on
 from dwd.node.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.renewal import certificate_worker
-from dwd.node.sharding import shard_context, shard_workers
+from dwd.node.sharding import shard_context
 from dwd.node.storage import Storage
 from dwd.node.survival import failover_context, survival_context
 from dwd.objects.service import ObjectService
@@ -78,38 +83,6 @@ from dwd.runtime.worker import Worker
 from dwd.runtime.workers import WorkerRunner
 
 _log = structlog.get_logger("dwd.node")
-
-WOKEN_BY_CONTROL = (
-    "audit.found",
-    "node.announce",
-    "node.certificate",
-    "node.window",
-    "objects.notify",
-    "objects.outbox",
-    "blocks.walk",
-    "blocks.layout",
-    "blocks.fence",
-    "meta.membership",
-    "meta.version",
-    "shards.load",
-    "shards.reshard",
-    "meta.upkeep",
-    "shards.steering",
-)
-"""Workers that look again at once when control changed."""
-PACES = {
-    "jobs.runner": PACE_FULL,
-    "blocks.scrub": PACE_FULL,
-    "meta.membership": PACE_FULL,
-    "meta.liveness": PACE_FULL,
-    "meta.checkpoint": PACE_FULL,
-    "meta.scan": SCAN_PACE,
-    "blocks.repair": PACE_FULL,
-    "objects.notify": PACE_FULL,
-    "objects.outbox": PACE_FULL,
-}
-"""Of workers that do not go at the default pace: most of these spend their time waiting for others, and their delay is
-a group's risk. Repair is paced by the devices (dwd.blocks.devices.pacing)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,7 +102,7 @@ class Background:
     findings: BadFragments
     scrub: ScrubWorker
     objects: ObjectService
-    depots: RemoteTiers
+    tiers: RemoteTiers
     regions: NodeRegions
     remotes: Remotes
     purges: PurgeRouter
@@ -155,8 +128,8 @@ class Background:
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
             remotes = await stack.enter_async_context(open_remotes(node_context, metadata.client))
-            depots = tiers_on(node_context, metadata.client, remotes)
-            store = block_store(node_context, metadata.client, topology, router, depots)
+            tiers = tiers_on(node_context, metadata.client, remotes)
+            store = block_store(node_context, metadata.client, topology, router, tiers)
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
             healing = await stack.enter_async_context(
@@ -185,7 +158,7 @@ class Background:
                 scrub=scrub_worker(node_context, storage, metadata.client.view, findings),
                 regions=regions,
                 objects=objects,
-                depots=depots,
+                tiers=tiers,
                 remotes=remotes,
                 purges=PurgeRouter(topology, storage.fragments, remote),
                 shards=shard_context(node_context, network, metadata, jobs),
@@ -203,8 +176,7 @@ class Background:
         control is here. Each one that belongs to a leader rests on the other nodes.
         """
         self.network.whereabouts.listen_at(addresses.grpc)
-        for worker in self._local_workers():
-            self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
+        self._start_local_workers()
         self.storage.fragments.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
         self.storage.fragments.purges.on_order = partial(self.workers.wake, CompactionWorker.name)
         self.network.whereabouts.on_learned = partial(self.workers.wake, self.finder.name)
@@ -214,39 +186,36 @@ class Background:
             if view.topology_or_none() is None:
                 return
             unwatch()
-            objects = object_workers(
-                self.node_context, self.metadata, self.catalogue, self.store, self.depots, self.tasks
-            )
-            survival = (self.survival.autopilot, self.survival.maintenance)
-            for worker in (*self._cluster_workers(addresses), *self._block_workers(), *objects, *survival):
-                self.workers.add(worker, pace=PACES.get(worker.name, PACE_DEFAULT))
-            self.healing.queue.on_offer = lambda: self.workers.wake(self.healing.worker.name)
-            follow_pace(view, self.storage, self.node_context.identity.node_id)
-            for name in WOKEN_BY_CONTROL:
-                view.watch(lambda name=name: self.workers.wake(name))  # type: ignore[misc]
-            view.watch(partial(self.workers.wake, JobRunner.name), frozenset({Part.JOBS}))
+            self._start_cluster_workers(addresses)
+            self._start_metadata_workers()
+            self._start_block_workers()
+            self._start_object_workers()
 
         unwatch = view.watch(begin)
         begin()
         self.regions.start(self.jobs)
 
-    def _local_workers(self) -> tuple[Worker, ...]:
-        node_context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
+    def _run(self, *workers: Worker, pace: float = PACE_DEFAULT, wakes_on: frozenset[Part] = frozenset()) -> None:
+        """Starts workers, and wakes them whenever one of these parts of the control group changes.
+
+        `PACE_FULL` is for those that mostly wait for other nodes, and whose delay puts a group at risk.
+        """
+        for worker in workers:
+            self.workers.add(worker, pace=pace)
+            self.metadata.client.view.watch(partial(self.workers.wake, worker.name), wakes_on)
+
+    def _start_local_workers(self) -> None:
+        context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
 
         async def removed(told_by: NodeId) -> None:
             error = await asyncio.to_thread(
-                write_removed,
-                node_context.files,
-                node_context.paths,
-                node_context.identity,
-                told_by,
-                node_context.clock,
+                write_removed, context.files, context.paths, context.identity, told_by, context.clock
             )
             _log.critical("this node was removed from its cluster", error=error.message, hint=error.hint)
-            node_context.on_fatal(error)
+            context.on_fatal(error)
 
         removal = RemovalWorker(
-            node=node_context.identity.node_id,
+            node=context.identity.node_id,
             topology=self.metadata.client.view.topology_or_none,
             addresses=self.network.membership.addresses,
             last_contact=self.metadata.host.last_contact,
@@ -254,82 +223,89 @@ class Background:
             on_removed=removed,
         )
         local = self.storage.fragments
-        return (
-            removal,
-            self.finder,
-            self.storage.keeper,
-            IndexWorker(local),
-            CompactionWorker(local, self.findings.add),
-            self.scrub,
-            TrimWorker(),
-        )
+        self._run(removal, self.finder, self.storage.monitor, TrimWorker())
+        self._run(IndexWorker(local), CompactionWorker(local, self.findings.add))
+        self._run(self.scrub, pace=PACE_FULL)
 
-    def _cluster_workers(self, addresses: NodeAddresses) -> tuple[Worker, ...]:
-        node_context, meta = self.node_context, self.metadata.client
-        return (
+    def _start_cluster_workers(self, addresses: NodeAddresses) -> None:
+        context, meta = self.node_context, self.metadata.client
+        node, clock, blocks = context.identity.node_id, context.clock, context.settings.blocks
+        self._run(
             AnnounceWorker(
-                node=node_context.identity.node_id,
+                node=node,
                 meta=meta,
-                clock=node_context.clock,
+                clock=clock,
                 addresses=addresses,
-                domain=node_context.domain,
+                domain=context.domain,
                 devices=self.storage.devices.local,
                 believe=self.storage.devices.believe,
             ),
-            certificate_worker(node_context, self.network, self.metadata),
-            LayoutWorker(
-                meta=meta,
-                topology=self.topology,
-                clock=node_context.clock,
-                settle_seconds=node_context.settings.blocks.layout_settle_seconds,
-            ),
-            RetireWorker(
-                meta=meta, clock=node_context.clock, after_seconds=node_context.settings.blocks.layout_retire_seconds
-            ),
+            certificate_worker(context, self.network, self.metadata),
+            LayoutWorker(meta=meta, topology=self.topology, clock=clock, settle_seconds=blocks.layout_settle_seconds),
             FenceWorker(local=self.storage.fragments, meta=meta),
-            MembershipWorker(
-                node=node_context.identity.node_id,
-                host=self.metadata.host,
-                view=meta.view,
-                create_replica=partial(
-                    create_replica, self.network.channels, node_context.epochs, self.network.membership.addresses
-                ),
-                drop_replica=partial(drop_replica, self.network.channels, node_context.epochs),
-                clock=node_context.clock,
-                rng=node_context.rng,
-            ),
-            LivenessWorker(
-                node=node_context.identity.node_id, client=meta, host=self.metadata.host, clock=node_context.clock
-            ),
-            *shard_workers(node_context, self.network, self.metadata, self.shards),
-            VersionWorker(
-                host=self.metadata.host, client=meta, clock=node_context.clock, finalizing=partial(is_finalizing, meta)
-            ),
-            UpkeepWorker(client=meta, clock=node_context.clock),
-            DeletionWorker(client=meta, clock=node_context.clock),
-            reporter(node_context.identity.node_id, meta, self.metadata.host, self.healing, node_context.clock),
             self.metadata.trail_parts.founder,
-            self.metadata.trail_parts.root_signer,
-            self.runner,
-            FenceSweeper(meta=meta, clock=node_context.clock),
-            ScanWorker(host=self.metadata.host, audit=self.metadata.audit),
-            CheckpointWorker(
-                node=node_context.identity.node_id,
-                host=self.metadata.host,
-                client=meta,
-                audit=self.metadata.audit,
-                audits=GrpcStateCheck(self.network.channels),
-                clock=node_context.clock,
-                rescan=lambda: self.workers.wake(ScanWorker.name),
-            ),
+            wakes_on=WATCHED,
         )
+        self._run(
+            RetireWorker(meta=meta, clock=clock, after_seconds=blocks.layout_retire_seconds),
+            reporter(node, meta, self.metadata.host, self.healing, clock),
+            self.metadata.trail_parts.root_signer,
+            FenceSweeper(meta=meta, clock=clock),
+            self.survival.autopilot,
+            self.survival.maintenance,
+        )
+        self._run(self.runner, pace=PACE_FULL, wakes_on=frozenset({Part.JOBS}))
 
-    def _block_workers(self) -> tuple[Worker, ...]:
+    def _start_metadata_workers(self) -> None:
+        context, meta, host = self.node_context, self.metadata.client, self.metadata.host
+        node, clock, channels = context.identity.node_id, context.clock, self.network.channels
+        membership = MembershipWorker(
+            node=node,
+            host=host,
+            view=meta.view,
+            create_replica=partial(create_replica, channels, context.epochs, self.network.membership.addresses),
+            drop_replica=partial(drop_replica, channels, context.epochs),
+            clock=clock,
+            rng=context.rng,
+        )
+        self._run(membership, pace=PACE_FULL, wakes_on=WATCHED)
+        self._run(LivenessWorker(node=node, client=meta, host=host, clock=clock), pace=PACE_FULL)
+        self._run(
+            self.shards.gauges,
+            self.shards.balancer,
+            Resharder(node=node, host=host, databases=self.metadata.databases, meta=meta, clock=clock),
+            VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
+            UpkeepWorker(client=meta, clock=clock),
+            wakes_on=WATCHED,
+        )
+        leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.notable_loads
+        self._run(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
+        self._run(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
+        self._run(ScanWorker(host=host, audit=self.metadata.audit), pace=SCAN_PACE)
+        checkpoints = CheckpointWorker(
+            node=node,
+            host=host,
+            client=meta,
+            audit=self.metadata.audit,
+            audits=GrpcStateCheck(channels),
+            clock=clock,
+            rescan=partial(self.workers.wake, ScanWorker.name),
+        )
+        self._run(checkpoints, pace=PACE_FULL)
+
+    def _start_object_workers(self) -> None:
+        context, meta = self.node_context, self.metadata.client
+        self._run(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock))
+        self._run(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
+
+    def _start_block_workers(self) -> None:
         settings, clock = self.node_context.settings, self.node_context.clock
         view = self.metadata.client.view
-        return (
-            self.healing.walker,
-            self.healing.worker,
+        self._run(self.healing.walker, wakes_on=WATCHED)
+        self._run(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
+        self.healing.queue.on_offer = partial(self.workers.wake, self.healing.worker.name)
+        follow_pace(view, self.storage, self.node_context.identity.node_id)
+        self._run(
             RepairLogWorker(self.healing.ledger, clock),
             SampleWorker(
                 catalogue=self.catalogue,
@@ -361,7 +337,7 @@ class Background:
                 fragments=self.router,
                 clock=clock,
                 options=GcOptions(blocks_per_second=settings.gc.deletes_per_second),
-                depots=self.depots,
+                depots=self.tiers,
             ),
             BundleWorker(meta=self.metadata.client, store=self.store, clock=clock),
             LeftoverWorker(leftovers=self.store.leftovers, fragments=self.router, clock=clock),

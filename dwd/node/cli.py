@@ -308,6 +308,7 @@ def main(command: typer.Typer = app) -> None:
     # threads more: a frame that comes and an answer cost 240 us of processor then, 165 us so (docs/design).
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata
     accept_any_character(sys.stdout)
     try:
         with refusing_bad_values():

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import AsyncExitStack
+from functools import partial
 
 import structlog
 
@@ -99,6 +100,7 @@ class Daemon:
             await raise_versions(metadata.client, bootstrap, node_context.clock)
             await metadata.trail_parts.founder.work()
         background.workers.add(window)
+        metadata.client.view.watch(partial(background.workers.wake, window.name))
         background.start(listeners.addresses)
         await stack.enter_async_context(running_workers(listeners.context, FEATURES))
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:

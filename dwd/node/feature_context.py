@@ -42,8 +42,8 @@ def feature_context(
         topology=background.topology,
         scrub=background.scrub,
         latencies=background.store.latencies,
-        depots=background.depots,
-        regions=background.regions.parts,
+        depots=background.tiers,
+        regions=background.regions.context,
         shards=background.shards,
         survival=background.survival,
         jobs=background.jobs,
@@ -72,11 +72,11 @@ def feature_context(
         tasks=background.tasks,
         stack=stack,
         drain_seconds=shutdown.seconds_left,
-        components={type(part): part for part in _parts(background)},
+        components={type(part): part for part in _components(background)},
     )
 
 
-def _parts(background: Background) -> Iterator[object]:
+def _components(background: Background) -> Iterator[object]:
     """Yields what `FeatureContext.get` finds. `listeners` adds the S3 server, its credentials, and the addresses."""
     node, metadata = background.node_context, background.metadata
     yield from (section for _, section in node.settings if isinstance(section, Section))

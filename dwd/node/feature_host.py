@@ -15,10 +15,18 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, RunningJob
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.view import WATCHED
+from dwd.runtime import lazy
 from dwd.runtime.worker import Progress, Worker
 
 UNUSED_SECONDS = 30.0
 """A worker that is not in use tests its condition this often, and whenever the control group changes."""
+
+
+def import_starts(features: Iterable[Feature]) -> None:
+    """Imports each feature's `start`, so that a daemon that stands by has done so before it waits."""
+    for feature in features:
+        if feature.start:
+            lazy.load_now(feature.start)
 
 
 async def start_features(context: FeatureContext, features: Iterable[Feature]) -> None:

@@ -1,4 +1,4 @@
-"""What heals the blocks of the shards this node leads: walk, queue, repairs, ledger and pace."""
+"""What heals the blocks of the shards this node leads: walk, queue, repairs, repair log and pace."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def open_healing(
     router: FragmentRouter,
     catalogue: BlockCatalogue,
 ) -> AsyncIterator[HealContext]:
-    """Put together what heals blocks. Raises StorageFailed: the ledger cannot be opened."""
+    """Put together what heals blocks. Raises StorageFailed: the repair log cannot be opened."""
     settings, clock = node_context.settings, node_context.clock
     dead_after_ms = int(settings.blocks.dead_after_seconds * 1000)
     rebuilder = Rebuilder(
@@ -55,7 +55,7 @@ async def open_healing(
         at_once=settings.repair.concurrent_blocks,
     )
     serve_rebuilds(network.server, rebuilder, clock)
-    ledger = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
+    log = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
         queue = HealQueue(clock)
         recount = Recount(topology=topology, fragments=router, clock=clock)
@@ -78,18 +78,18 @@ async def open_healing(
             dead_after_ms=dead_after_ms,
         )
         worker = RepairWorker(
-            repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=ledger, clock=clock
+            repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
         unwatch = watch_healing(walker.counting, lambda: len(queue.parked), clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
-            yield HealContext(walker=walker, worker=worker, queue=queue, ledger=ledger, pacing=storage.fragments.pacing)
+            yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=storage.fragments.pacing)
         finally:
             unwatch()
             await worker.close()
     finally:
-        ledger.flush(ledger.take(), clock.unix_ms())
-        ledger.close()
+        log.flush(log.take(), clock.unix_ms())
+        log.close()
 
 
 def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:

@@ -149,7 +149,7 @@ def _write_first_run(paths: Paths, public: bytes, bootstrap: Bootstrap, restore:
 
 
 def _encode(bootstrap: Bootstrap) -> bytes:
-    values = {name: getattr(bootstrap, name) for name in Bootstrap.__slots__}
+    values = {name: getattr(bootstrap, name) for name in Bootstrap.__dataclass_fields__}
     blobs = {name: base64.b64encode(v).decode() for name, v in values.items() if isinstance(v, bytes)}
     plain = {name: v for name, v in values.items() if not isinstance(v, bytes)}
     return json.dumps({"plain": plain, "bytes": blobs}).encode()

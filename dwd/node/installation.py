@@ -15,8 +15,8 @@ from dwd.runtime.config.values import Address
 
 def installation_of(node_context: NodeContext) -> Installation:
     settings = node_context.settings
-    door = settings.postgres
-    postgres = _listener("postgres", door.listen, settings.tls.postgres_certificate, proxied=door.tls_proxy)
+    section = settings.postgres
+    postgres = _listener("postgres", section.listen, settings.tls.postgres_certificate, proxied=section.tls_proxy)
     return Installation(
         name=settings.node.name,
         data=settings.node.data_dir,
@@ -24,7 +24,7 @@ def installation_of(node_context: NodeContext) -> Installation:
         listeners=(
             _listener("s3", settings.listen.s3, settings.tls.s3_certificate),
             _listener("admin", settings.listen.admin, settings.tls.admin_certificate, proxied=settings.rest.tls_proxy),
-            *([postgres] if door.enabled else []),
+            *([postgres] if section.enabled else []),
         ),
         loopback=settings.advertise.is_loopback,
         descriptors_needed=node_context.descriptors.needed,

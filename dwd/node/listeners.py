@@ -76,7 +76,7 @@ class Listeners:
             network.server.add(handlers.register)
             rest = rest_server(background, context, admin_tls)
             mount_console(rest, settings, context)
-            _heed(background.survival.door, rest, s3, worker_pool)
+            _apply_admission(background.survival.door, rest, s3, worker_pool)
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
                 tokens = token_server(node_context, network.certificate, metadata, handlers, interceptor)
@@ -124,7 +124,7 @@ async def _start_s3(
     if workers:
         health.add_started("gateway workers", worker_pool.why_not_started)
         fragments = FragmentServer(background.storage.fragments, node_context.clock)
-        desk = WorkerRpcHandler(
+        handler = WorkerRpcHandler(
             background.network,
             background.metadata,
             background.store,
@@ -133,7 +133,7 @@ async def _start_s3(
             node_context.middleware,
             await_first_check=background.regions.await_first_check,
         )
-        await stack.enter_async_context(worker_pool.serving(s3, sockets, desk))
+        await stack.enter_async_context(worker_pool.serving(s3, sockets, handler))
     else:
         _ = s3.start_on(sockets)
     return int(sockets[0].getsockname()[1])
@@ -141,9 +141,9 @@ async def _start_s3(
 
 def _follow_keyring(node_context: NodeContext, metadata: Metadata, stack: AsyncExitStack) -> None:
     view, keep_at = metadata.client.view, node_context.paths.keyring
-    keeper = KeyringSync(identity=node_context.identity, ring=node_context.keyring, keep_at=keep_at, view=view)
-    stack.callback(view.watch(keeper.refresh))
-    keeper.refresh()
+    sync = KeyringSync(identity=node_context.identity, ring=node_context.keyring, keep_at=keep_at, view=view)
+    stack.callback(view.watch(sync.refresh))
+    sync.refresh()
 
 
 def _certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
@@ -157,10 +157,10 @@ def _certificates(background: Background) -> tuple[ReloadingTls | None, Reloadin
     return admin, s3
 
 
-def _heed(door: ListenerState, rest: RestServer, s3: S3Server, worker_pool: WorkerPool) -> None:
+def _apply_admission(state: ListenerState, rest: RestServer, s3: S3Server, worker_pool: WorkerPool) -> None:
     """Lets the listeners turn clients away while this node is failed over or stopping."""
-    rest.admission = s3.admission = door.admission
-    door.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status()))
+    rest.admission = s3.admission = state.admission
+    state.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status()))
 
 
 def _at(address: Address, port: int) -> str:

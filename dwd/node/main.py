@@ -1,4 +1,7 @@
-"""Runs one daemon from settings to exit code: loop, signals, start, wait, stop."""
+"""Runs one daemon from settings to exit code: loop, signals, start, wait, stop.
+
+Importing this module imports all that a start needs. `dwd run --standby` relies on that.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +20,11 @@ from dwd.node.config.descriptors import fd_budget
 from dwd.node.config.former_names import FormerName
 from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon
+from dwd.node.feature_host import import_starts
+from dwd.node.features import FEATURES
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.ports import Ports
+from dwd.runtime.allocator import keeping_no_spare_memory
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import Notifier, notifier_from
 from dwd.runtime.process_metrics import STARTS
@@ -28,6 +34,8 @@ _log = structlog.get_logger("dwd.node")
 
 DEFAULT_THREADS = 8
 """The number of threads for work that has no pool of its own."""
+
+import_starts(FEATURES)
 
 
 def run_daemon(
@@ -69,8 +77,9 @@ async def _serve(settings: Settings, ports: Ports, notifier: Notifier) -> int:
         loop.add_signal_handler(number, stopping.set)
     daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports)
     try:
-        await daemon.start()
-        gc.collect()
+        with keeping_no_spare_memory():
+            await daemon.start()
+            gc.collect()
         gc.freeze()
         put_threads_behind()
         _log.info("serving", **daemon.listening())

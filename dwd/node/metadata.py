@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from dwd.features.audit.recording.context import AuditContext
-from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.audit.recording.ports import AuditLog
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
 from dwd.meta.local import LocalGroups
 from dwd.meta.rpc.peers import GrpcPeers
@@ -48,10 +48,6 @@ class Metadata:
     @property
     def trail(self) -> AuditLog:
         return self.trail_parts.recorder
-
-    @property
-    def trail_reader(self) -> AuditReader:
-        return self.trail_parts.reader
 
     def leave(self, seconds: float = LEAVE_SECONDS) -> None:
         """Begin to stop: whoever waits for a quorum that is gone is waited for only so long."""

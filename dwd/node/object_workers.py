@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from dwd.base.clock import Clock
 from dwd.blocks.healing.class_worker import ClassWorker
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import KeySource
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
 from dwd.node.context import NodeContext
-from dwd.node.metadata import Metadata
 from dwd.objects.lifecycle.restores import RestoreWorker
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.notifications.disk_budget import DiskBudget
@@ -26,39 +27,32 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 
 
-def object_workers(
-    node_context: NodeContext,
-    metadata: Metadata,
-    catalogue: BlockCatalogue,
-    store: ErasureBlockStore,
-    depots: RemoteTiers,
-    tasks: Tasks,
+def lifecycle_workers(
+    meta: MetaClient, catalogue: BlockCatalogue, store: ErasureBlockStore, tiers: RemoteTiers, clock: Clock
 ) -> tuple[Worker, ...]:
-    """Make the workers that look after objects. Each rests on nodes that lead no shard."""
-    meta, clock = metadata.client, node_context.clock
-    disk = partial(node_context.files.free_bytes, node_context.paths.data)
-    room = DiskBudget(node=node_context.identity.node_id, meta=meta, disk=disk, clock=clock)
-    outbox = OutboxWorker(meta=meta, clock=clock, room=room)
-    _ = tasks.spawn(outbox.export(), name="outbox gauges")
+    """Each of them rests on nodes that lead no shard."""
     return (
         LifecycleWorker(meta=meta, clock=clock),
         ClassWorker(meta=meta, catalogue=catalogue, store=store, clock=clock),
         RestoreWorker(meta=meta, clock=clock),
-        TierSweep(meta=meta, depots=depots, clock=clock),
-        _notify_worker(node_context, metadata, tasks),
-        outbox,
+        TierSweep(meta=meta, depots=tiers, clock=clock),
     )
 
 
-def _notify_worker(node_context: NodeContext, metadata: Metadata, tasks: Tasks) -> NotifyWorker:
-    return NotifyWorker(
-        meta=metadata.client,
-        clock=node_context.clock,
+def notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -> tuple[Worker, ...]:
+    disk = partial(context.files.free_bytes, context.paths.data)
+    room = DiskBudget(node=context.identity.node_id, meta=meta, disk=disk, clock=context.clock)
+    outbox = OutboxWorker(meta=meta, clock=context.clock, room=room)
+    _ = tasks.spawn(outbox.export(), name="outbox gauges")
+    sender = NotifyWorker(
+        meta=meta,
+        clock=context.clock,
         tasks=tasks,
         poster=HttpPoster(),
-        webhook_of=webhooks(metadata.client.view, node_context.keyring),
-        region=node_context.settings.s3.region,
+        webhook_of=webhooks(meta.view, context.keyring),
+        region=context.settings.s3.region,
     )
+    return sender, outbox
 
 
 def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | None]:

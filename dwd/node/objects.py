@@ -30,25 +30,25 @@ _log = structlog.get_logger("dwd.node")
 
 
 def block_store(
-    basics: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, depots: RemoteTiers
+    process: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, tiers: RemoteTiers
 ) -> ErasureBlockStore:
     """Make the block store as the settings say."""
     return ErasureBlockStore(
         topology=topology,
         fragments=router,
-        clock=basics.clock,
-        rng=basics.rng,
+        clock=process.clock,
+        rng=process.rng,
         options=StoreOptions(
-            small_block_bytes=basics.settings.blocks.small_block_bytes,
-            read_balance=basics.settings.blocks.read_balance,
+            small_block_bytes=process.settings.blocks.small_block_bytes,
+            read_balance=process.settings.blocks.read_balance,
             tier=lambda: TIER.of(meta.view.topology()),
         ),
-        depots=depots,
+        depots=tiers,
     )
 
 
 @asynccontextmanager
-async def open_objects(basics: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
+async def open_objects(process: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
     """Put together what the object API of this node works with: requests and jobs share its memory."""
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:
@@ -57,16 +57,16 @@ async def open_objects(basics: ProcessContext, meta: MetaClient, store: ErasureB
                 Context(
                     meta=meta,
                     blocks=store,
-                    keys=ObjectKeys(basics.keyring, meta.view),
-                    clock=basics.clock,
+                    keys=ObjectKeys(process.keyring, meta.view),
+                    clock=process.clock,
                     hashing=hashing,
                     tasks=tasks,
-                    inline_bytes_max=basics.settings.s3.inline_bytes_max,
-                    budgets=MemoryBudgets(basics.clock),
-                    batcher=PutBatcher(store, tasks, basics.settings.s3.bundled_bytes_max),
-                    screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=basics.clock, rng=basics.rng),
+                    inline_bytes_max=process.settings.s3.inline_bytes_max,
+                    budgets=MemoryBudgets(process.clock),
+                    batcher=PutBatcher(store, tasks, process.settings.s3.bundled_bytes_max),
+                    screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=process.clock, rng=process.rng),
                     rules=Rules(meta),
-                    quotas=Quotas(meta, basics.clock),
+                    quotas=Quotas(meta, process.clock),
                 )
             )
     finally:

@@ -103,10 +103,10 @@ class NodeRegions:
         sender = Sender(
             context=objects, links=purged, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
         )
-        switch, self._keeper, self._memory = serve_strong(
+        switch, self._reconciler, self._votes = serve_strong(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
-        self.parts = RegionContext(
+        self.context = RegionContext(
             links=links,
             objects=objects,
             paxos=paxos,
@@ -129,31 +129,33 @@ class NodeRegions:
 
     def _make_others(self, objects: Context, links: Links, ring: Keyring, purged: Links, current: Links) -> None:
         """Makes the workers and the answering parts that the admin API does not use."""
-        meta, clock, sender = objects.meta, objects.clock, self.parts.sender
+        meta, clock, sender = objects.meta, objects.clock, self.context.sender
         confirmed = self._watermarks.require_confirmed
-        self._resolver = Resolver(objects, self.parts.webhooks, self._watermarks.require_caught_up)
-        self._settler = AccountReceiver(meta=meta, links=links, ring=ring, clock=clock, require_confirmed=confirmed)
+        self._resolver = Resolver(objects, self.context.webhooks, self._watermarks.require_caught_up)
+        self._account_receiver = AccountReceiver(
+            meta=meta, links=links, ring=ring, clock=clock, require_confirmed=confirmed
+        )
         self._rollback = RollbackWatch(
             meta=meta,
             links=links,
             watermarks=self._watermarks,
-            accounts=self._settler,
-            anti_entropy=self.parts.anti_entropy,
-            learn_pacts=self.parts.strong.learn_pacts,
+            accounts=self._account_receiver,
+            anti_entropy=self.context.anti_entropy,
+            learn_pacts=self.context.strong.learn_pacts,
             clock=clock,
         )
         self._seeded = SeedWatch(meta=meta, links=current, clock=clock)
         objects.regions.lenders = ReadThroughClient(objects, links)
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
-        census = RemoteUsage(meta=meta, links=links, clock=clock)
-        objects.quotas.abroad, objects.regions.copies = census.abroad, census
-        objects.regions.disks = self.parts.failover.gate
+        usage = RemoteUsage(meta=meta, links=links, clock=clock)
+        objects.quotas.abroad, objects.regions.copies = usage.abroad, usage
+        objects.regions.disks = self.context.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         ReadThroughServer(objects, sender.replicator).serve(current)
         CopyCheck(objects).serve(current)
         hold_roots_of_others(links, meta, clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
-        Levels(context=objects, links=current, sender=sender, lag=self.parts.lag).serve()
+        Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
 
     @classmethod
     @asynccontextmanager
@@ -182,31 +184,31 @@ class NodeRegions:
             )
             stack.callback(OPEN.watch(lambda: regions._resolver.open_records))
             regions.forwarding = Forwarding(links, view.federation)
-            links.serve_applications(regions.parts.enrolment.admit)
+            links.serve_applications(regions.context.enrolment.admit)
             network.certificate.also_show(links)
             stack.callback(view.watch(links.charter_changed, frozenset({Part.REGIONS})))
-            stack.enter_context(regions.parts.lag.exported())
-            stack.enter_context(regions.parts.failover.prober.exported())
+            stack.enter_context(regions.context.lag.exported())
+            stack.enter_context(regions.context.failover.prober.exported())
             port = await links.start()
-            regions.parts = replace(regions.parts, knock=links.knock)
+            regions.context = replace(regions.context, knock=links.knock)
             if listen is not None and not listen.is_wildcard:
-                regions.parts = replace(regions.parts, address=str(replace(listen, port=port)))
+                regions.context = replace(regions.context, address=str(replace(listen, port=port)))
             yield regions
 
     def start(self, jobs: JobStore | None = None) -> None:
         """Sets the workers to work as soon as this cluster is a region. Without `jobs` no copies are dropped."""
         self._once(lambda _: True, self._begin)
         if jobs is not None:
-            objects = self.parts.objects
-            left = LeftBuckets(meta=objects.meta, kind=self.parts.leaving, jobs=jobs, clock=objects.clock)
+            objects = self.context.objects
+            left = LeftBuckets(meta=objects.meta, kind=self.context.leaving, jobs=jobs, clock=objects.clock)
             self._once(lambda _: True, partial(self._workers.add, left))
-        self._once(lambda known: bool(known.charter.pacts), partial(self._workers.add, self._memory, pace=PACE_FULL))
+        self._once(lambda known: bool(known.charter.pacts), partial(self._workers.add, self._votes, pace=PACE_FULL))
 
     async def await_first_check(self) -> None:
         """Returns once this node has asked the other regions, if any, whether its disks are old. Raises Unavailable."""
         if self._view.federation() is not None:
-            clock = self.parts.objects.clock
-            await self.parts.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)
+            clock = self.context.objects.clock
+            await self.context.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)
 
     def why_not_ready(self) -> str:
         """Returns a reason until it is known that this region's disks are not old, as far as its peers answer."""
@@ -227,7 +229,7 @@ class NodeRegions:
     def _warnings(self) -> Iterator[str]:
         if why := self._watermarks.why_unconfirmed():
             yield why
-        yield from self._keeper.unused.warnings()
+        yield from self._reconciler.unused.warnings()
 
     def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
         def begin() -> None:
@@ -239,30 +241,30 @@ class NodeRegions:
         begin()
 
     def _begin(self) -> None:
-        parts, view = self.parts, self._view
+        context, view = self.context, self._view
         _ = self._tasks.spawn(self._watermarks.check_at_start(self._first_check), name=RollbackWatch.name)
         for worker in (
-            parts.gossip,
-            parts.failover.gate,
-            parts.failover.prober,
-            AutoFailover(parts.failover),
-            parts.accounts,
+            context.gossip,
+            context.failover.gate,
+            context.failover.prober,
+            AutoFailover(context.failover),
+            context.accounts,
             self._resolver,
-            self._settler,
-            parts.sender,
-            parts.lag,
-            self._keeper,
+            self._account_receiver,
+            context.sender,
+            context.lag,
+            self._reconciler,
             self._rollback,
         ):
             self._workers.add(worker, pace=PACE_FULL)
-        self._workers.add(parts.anti_entropy)
+        self._workers.add(context.anti_entropy)
         self._workers.add(self._seeded, pace=PACE_FULL)
         view.watch(self._seeded.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
         view.watch(partial(self._workers.wake, WriteGate.name), frozenset({Part.REGIONS}))
         view.watch(partial(self._workers.wake, AutoFailover.name), frozenset({Part.REGIONS}))
-        view.watch(parts.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
+        view.watch(context.accounts.accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
         view.watch(self._resolver.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.REMOTES}))
-        view.watch(partial(self._workers.wake, self._settler.name), frozenset({Part.ACCOUNTS}))
+        view.watch(partial(self._workers.wake, self._account_receiver.name), frozenset({Part.ACCOUNTS}))
         view.watch(partial(self._workers.wake, RollbackWatch.name), frozenset({Part.ACCOUNTS}))
-        view.watch(parts.lag.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
-        view.watch(parts.sender.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
+        view.watch(context.lag.control_changed, frozenset({Part.BUCKETS, Part.REGIONS}))
+        view.watch(context.sender.control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))

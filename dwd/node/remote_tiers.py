@@ -13,21 +13,21 @@ from dwd.objects.transfer.remotes import Remotes
 
 
 @asynccontextmanager
-async def open_remotes(basics: ProcessContext, meta: MetaClient) -> AsyncIterator[Remotes]:
+async def open_remotes(process: ProcessContext, meta: MetaClient) -> AsyncIterator[Remotes]:
     """Yields the remotes, and closes their connections on exit."""
-    remotes = Remotes(meta=meta, ring=basics.keyring, clock=basics.clock, rng=basics.rng)
+    remotes = Remotes(meta=meta, ring=process.keyring, clock=process.clock, rng=process.rng)
     try:
         yield remotes
     finally:
         await remotes.close()
 
 
-def tiers_on(basics: ProcessContext, meta: MetaClient, remotes: Remotes) -> RemoteTiers:
+def tiers_on(process: ProcessContext, meta: MetaClient, remotes: Remotes) -> RemoteTiers:
     """Returns the remote tiers, which store the blocks of some storage classes."""
     return RemoteTiers(
         remotes=remotes,
         meta=meta,
-        keys=ObjectKeys(basics.keyring, meta.view),
-        cluster=basics.identity.cluster_id,
-        clock=basics.clock,
+        keys=ObjectKeys(process.keyring, meta.view),
+        cluster=process.identity.cluster_id,
+        clock=process.clock,
     )

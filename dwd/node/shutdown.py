@@ -23,19 +23,19 @@ FAILED_DRAIN_SECONDS = 2.0
 class GracefulShutdown:
     """`begin` is called first when the node stops. The listeners then share the time that is left."""
 
-    def __init__(self, node_context: NodeContext, metadata: Metadata, door: ListenerState, tasks: Tasks) -> None:
+    def __init__(self, node_context: NodeContext, metadata: Metadata, state: ListenerState, tasks: Tasks) -> None:
         self._times, self._clock = node_context.settings.stop, node_context.clock
-        self._metadata, self._door, self._tasks = metadata, door, tasks
+        self._metadata, self._listener_state, self._tasks = metadata, state, tasks
         self._cut_at = float("-inf")
 
     async def begin(self, *, failed: bool) -> None:
         """Returns when the listeners may close."""
         if failed:
-            self._door.stop(Admission.CLOSED)
+            self._listener_state.stop(Admission.CLOSED)
             self._metadata.leave()
             self._cut_at = self._clock.monotonic() + FAILED_DRAIN_SECONDS
             return
-        self._door.stop(Admission.CLOSING)
+        self._listener_state.stop(Admission.CLOSING)
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
         _ = await asyncio.gather(self._metadata.host.depart(), asyncio.sleep(self._times.notice_seconds))
         self._cut_at = self._clock.monotonic() + self._times.drain_seconds

@@ -30,7 +30,7 @@ _log = structlog.get_logger("dwd.node")
 class Storage:
     log: RaftLog
     devices: DeviceSet
-    keeper: DeviceMonitor
+    monitor: DeviceMonitor
     fragments: LocalFragments
 
     @classmethod
@@ -73,8 +73,8 @@ class Storage:
                 fragments.add(device)
             stack.callback(watch_space(lambda: {one.id: one.space for one in fragments.devices() if one.serves}))
             tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: node_context.on_fatal(error)))
-            keeper = DeviceMonitor(opener=opener, fragments=fragments, tasks=tasks)
-            yield cls(log=log, devices=devices, keeper=keeper, fragments=fragments)
+            monitor = DeviceMonitor(opener=opener, fragments=fragments, tasks=tasks)
+            yield cls(log=log, devices=devices, monitor=monitor, fragments=fragments)
 
 
 def _threads(stack: AsyncExitStack) -> ThreadPoolExecutor:

@@ -34,26 +34,26 @@ def serve_strong(
     """Begins to answer requests and other regions. Returns what operators call, and the workers."""
     meta = objects.meta
     quorums = QuorumClient(meta=meta, links=links, clock=objects.clock)
-    memory = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)
+    recovery = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)
     proposer = Proposer(context=objects, quorums=quorums, rng=rng)
     payloads = PayloadTransfer(meta=meta, quorums=quorums, links=links, sender=sender)
-    reading = StrongReader(meta=meta, quorums=quorums, proposer=proposer, payloads=payloads)
+    reader = StrongReader(meta=meta, quorums=quorums, proposer=proposer, payloads=payloads)
     switch = Switch(
         context=objects,
         quorums=quorums,
         links=links,
         paxos=paxos,
-        reading=reading,
-        memory=memory,
+        reading=reader,
+        memory=recovery,
         watermarks=watermarks,
         follow=gate.follow,
     )
-    Voter(meta=meta, quorums=quorums, memory=memory).serve()
+    Voter(meta=meta, quorums=quorums, memory=recovery).serve()
     unused = UnusedVotes(meta, objects.clock)
-    objects.regions.strong_reads = reading
+    objects.regions.strong_reads = reader
     objects.regions.strong_writes = StrongWriter(meta=meta, proposer=proposer, payloads=payloads, unused=unused)
     return (
         switch,
-        StrongReconciler(context=objects, proposer=proposer, reading=reading, switch=switch, unused=unused),
-        memory,
+        StrongReconciler(context=objects, proposer=proposer, reading=reader, switch=switch, unused=unused),
+        recovery,
     )

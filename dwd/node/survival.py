@@ -42,10 +42,10 @@ def survival_context(
 ) -> SurvivalContext:
     """Also lets the node's replicas stand back in elections for as long as it is failed over."""
     meta, clock = metadata.client, node_context.clock
-    door = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)
+    state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)
 
     def follow() -> None:
-        metadata.host.stand_back(wanted=door.admission() is not Admission.OPEN)
+        metadata.host.stand_back(wanted=state.admission() is not Admission.OPEN)
 
     meta.view.watch(follow)
     follow()
@@ -54,5 +54,5 @@ def survival_context(
         failovers=failover.history,
         autopilot=Autopilot(meta=meta, jobs=jobs, clock=clock, now_ms=metadata.host.unix_ms),
         maintenance=Maintenance(meta, clock, now_ms=metadata.host.unix_ms),
-        door=door,
+        door=state,
     )

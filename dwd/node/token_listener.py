@@ -56,7 +56,7 @@ def token_server(
     certificate: NodeCertificate,
     metadata: Metadata,
     handlers: AdminHandlers,
-    door: CallInterceptor,
+    interceptor: CallInterceptor,
 ) -> RpcServer:
     """Makes the server for `[listen] tokens`, not started yet."""
     settings, clock = node_context.settings, node_context.clock
@@ -64,7 +64,7 @@ def token_server(
     admission = TokenAdmission(metadata.client.view, metadata.client.freshness, clock, rate)
     address, credential = str(settings.listen.tokens), certificate.identity.credential
     server = RpcServer(address, credential, admission, clock=clock, limits=LIMITS, bearers=admission)
-    server.guard_with(door)
+    server.guard_with(interceptor)
     server.add(handlers.register)
     certificate.also_show(server)
     return server

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from dwd.base.units import MIB
-from dwd.runtime.libc import LIBRARY
+from dwd.runtime.libc import LIBRARY, call
 from dwd.runtime.worker import Progress
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
@@ -48,18 +50,37 @@ class _Mallinfo2(ctypes.Structure):
 
 def give_memory_back() -> bool:
     """Set this process up, before its threads start; False where malloc cannot be told."""
-    try:
-        mallopt = ctypes.CDLL(None).mallopt
-    except (AttributeError, OSError):
-        return False
-    mallopt.argtypes, mallopt.restype = (ctypes.c_int, ctypes.c_int), ctypes.c_int
     wanted = {_M_MMAP_THRESHOLD: MAPPED_FROM_BYTES, _M_TRIM_THRESHOLD: TRIMMED_FROM_BYTES, _M_ARENA_MAX: ARENAS_MAX}
-    return all(mallopt(option, value) == 1 for option, value in wanted.items())
+    return all(_set_option(option, value) for option, value in wanted.items())
+
+
+@contextmanager
+def keeping_no_spare_memory() -> Iterator[None]:
+    """Returns what the block frees to the system, such as the buffers that read the Raft log at a start.
+
+    Trimming afterwards is not enough, because malloc_trim leaves the tops of the threads' heaps alone.
+    """
+    _set_option(_M_TRIM_THRESHOLD, 0)
+    try:
+        yield
+    finally:
+        _set_option(_M_TRIM_THRESHOLD, TRIMMED_FROM_BYTES)
+        _trim(0)
+
+
+def _set_option(option: int, value: int) -> bool:
+    return hasattr(LIBRARY, "mallopt") and call("mallopt", option, value) == 1
 
 
 def can_trim() -> bool:
     """Returns whether the C library can measure and return the holes in its heaps."""
     return hasattr(LIBRARY, "malloc_trim") and hasattr(LIBRARY, "mallinfo2")
+
+
+def _trim(keep_bytes: int) -> None:
+    """Returns the free memory in the heaps to the system, except `keep_bytes` at the top."""
+    with suppress(OSError):
+        call("malloc_trim", keep_bytes)
 
 
 class TrimWorker:
@@ -69,16 +90,14 @@ class TrimWorker:
     idle_seconds = LOOK_SECONDS
 
     def __init__(self) -> None:
-        library = ctypes.CDLL(None)
-        self._trim = getattr(library, "malloc_trim", None)
-        self._info = getattr(library, "mallinfo2", None)
+        self._info = getattr(ctypes.CDLL(None), "mallinfo2", None)
         if self._info is not None:
             self._info.restype = _Mallinfo2
 
     async def work(self) -> Progress:
-        if self._info is not None and self._trim is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
+        if self._info is not None and holes_bytes(self._info()) > HOLES_BYTES_MAX:
             # ctypes lets go of the GIL: only who allocates from the same heap waits, for a few milliseconds.
-            await asyncio.get_running_loop().run_in_executor(None, self._trim, ctypes.c_size_t(TRIMMED_FROM_BYTES))
+            await asyncio.to_thread(_trim, TRIMMED_FROM_BYTES)
         return Progress.IDLE
 
 

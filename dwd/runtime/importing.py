@@ -7,19 +7,21 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
+"""Collecting young objects frees the first copy of each dataclass with slots, and later imports reuse its memory."""
 UNWANTED = "rich"
-"""structlog imports it when it is installed, for tracebacks in colour that the daemon never prints."""
+"""structlog always imports it when it is installed, for coloured tracebacks that the daemon never prints."""
 
 
 @contextmanager
 def importing() -> Iterator[None]:
     """Makes the imports inside the context cheaper. Use it before the process has other threads.
 
-    The garbage collector neither runs nor ever looks at what is imported, which stays to the end.
+    What is imported stays to the end, so the garbage collector looks at it at most once.
     """
     with ExitStack() as afterwards:
-        gc.disable()
-        afterwards.callback(gc.enable)
+        afterwards.callback(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(*YOUNG_ONLY)
         afterwards.callback(gc.freeze)
         if UNWANTED not in sys.modules:
             sys.modules[UNWANTED] = None  # type: ignore[assignment]

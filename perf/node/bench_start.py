@@ -1,11 +1,15 @@
 """How long starts take: of a daemon in a cluster that runs, and of verbs of dwctl, beside a bare interpreter.
 
-    python -m perf.node.bench_start [--runs 7] [--against TREE]
+    python -m perf.node.bench_start [--runs 7] [--against TREE] [--footprint]
 
 A daemon counts from the call that starts its process: until its admin listener takes connections, and until
 `/health/ready` says yes. A verb counts until the first byte of its answer, on a terminal, against six nodes. The median
 of all runs is shown, with the processor seconds of the process, which vary less on a machine that is busy.
 Aims: 1.5 s until a daemon is ready, 0.25 s for `dwctl --help`, 0.3 s for a verb.
+
+The footprint is that of one node with no feature in use. Its imports are all that it runs until it is ready and idle,
+on any thread, in processor seconds. Its memory is read after `dwctl status` and ten idle seconds. `--against` adds
+the ratios; the two trees take turns.
 """
 
 from __future__ import annotations
@@ -24,14 +28,14 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
 
-from perf.harness.cluster import DWCTL, Cluster, cpu_seconds, dwctl
+from perf.harness.cluster import DWCTL, MIB_KIB, Cluster, cpu_seconds, dwctl
 
 READY_SECONDS_MAX = 1.5
 HELP_SECONDS_MAX = 0.25
@@ -41,6 +45,8 @@ VERB_NODES = 6
 VERBS = ("status", "node list", "bucket list", "job list --all", "raft status", "shard list", "events", "status --json")
 PATIENCE_SECONDS = 60.0
 POLL_SECONDS = 0.002
+IDLE_SECONDS = 10.0
+FOOTPRINT = ("imports s", "modules", "resident MiB", "anonymous MiB")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,19 +102,35 @@ class Restarts:
 
     def once(self) -> tuple[Took, Took]:
         """Until it listens, and until it is ready."""
-        arguments = [sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self._config)]
+        began = time.perf_counter()
+        with self._daemon("-m", "dwd.node.cli") as daemon:
+            return self._until(daemon, began, self._listens), self._until(daemon, began, self._ready)
+
+    def footprint(self) -> tuple[float, ...]:
+        """Returns the figures that `FOOTPRINT` names."""
+        report = self._folder / "imports.txt"
+        with self._daemon("-P", str(Path(__file__).with_name("timed_imports.py")), str(report)) as daemon:
+            self._until(daemon, time.perf_counter(), self._ready)
+            time.sleep(IDLE_SECONDS / 2)
+            imports = [float(line.split()[0]) for line in report.read_text().splitlines()]
+            if math.isinf(first_output("status", self._folder, self._root).seconds):
+                sys.exit("dwctl status failed")
+            time.sleep(IDLE_SECONDS)
+            status = dict(line.split(":", 1) for line in Path(f"/proc/{daemon.pid}/status").read_text().splitlines())
+        return sum(imports), len(imports), *(int(status[key].split()[0]) / MIB_KIB for key in ("VmRSS", "RssAnon"))
+
+    @contextmanager
+    def _daemon(self, *program: str) -> Iterator[subprocess.Popen[bytes]]:
+        arguments = [sys.executable, *program, "run", "--config", str(self._config)]
         with (self._folder / "start.log").open("ab") as log:
-            began = time.perf_counter()
             daemon = subprocess.Popen(
                 arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment(self._root), cwd=self._root
             )
         try:
-            listens = self._until(daemon, began, self._listens)
-            ready = self._until(daemon, began, self._ready)
+            yield daemon
         finally:
             daemon.terminate()
             daemon.wait(PATIENCE_SECONDS)
-        return listens, ready
 
     def _until(self, daemon: subprocess.Popen[bytes], began: float, reached: Callable[[], bool]) -> Took:
         while not reached():
@@ -159,19 +181,36 @@ def measure(root: Path, runs: int) -> dict[str, list[Took]]:
     return found
 
 
+def footprints(roots: list[Path], runs: int) -> Table:
+    """Returns the medians of each tree, and the ratios of the first tree to the others."""
+    with ExitStack() as stack:
+        daemons = [Restarts(*stack.enter_context(running(root, 1)), root) for root in roots]
+        rounds = [[daemon.footprint() for daemon in daemons] for _ in range(runs)]
+    table = Table("idle daemon", *(root.name for root in roots), *("ratio" for _ in roots[1:]))
+    for index, what in enumerate(FOOTPRINT):
+        own, *others = (statistics.median(run[index] for run in tree) for tree in zip(*rounds, strict=True))
+        table.add_row(what, *(f"{figure:.2f}" for figure in (own, *others, *(own / other for other in others))))
+    return table
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, default=7)
     parser.add_argument("--against", type=Path, help="another tree, measured the same way")
+    parser.add_argument("--footprint", action="store_true", help="measure only imports and idle memory")
     chosen = parser.parse_args()
     console = Console()
     console.print(f"load average {os.getloadavg()[0]:.2f}, {os.cpu_count()} cores")
     here = Path(__file__).resolve().parents[2]
+    roots = [here, *([chosen.against.resolve()] if chosen.against else [])]
+    console.print(footprints(roots, chosen.runs))
+    if chosen.footprint:
+        return
     table = Table("start", "tree", "median s", "least s", "processor s", "aim s")
     aims = {"dwctl --help": HELP_SECONDS_MAX, "dwd run until it is ready": READY_SECONDS_MAX}
     aims |= {f"dwctl {verb}": VERB_SECONDS_MAX for verb in VERBS}
     late = False
-    for root in [here, *([chosen.against.resolve()] if chosen.against else [])]:
+    for root in roots:
         for what, took in measure(root, chosen.runs).items():
             middle, aim = statistics.median(one.seconds for one in took), aims.get(what)
             late |= root == here and aim is not None and middle > aim

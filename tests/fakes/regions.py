@@ -184,7 +184,7 @@ async def clusters(root: Path, *names: str, witness: str = "") -> AsyncIterator[
                 endpoints=(f"{name}:7410",),
                 authorities=authority.decode(),
             )
-            sites.append(Site(region=region, node=node, parts=regions.parts, workers=workers))
+            sites.append(Site(region=region, node=node, parts=regions.context, workers=workers))
         yield World(wires=wires, sites=tuple(sites), failures=failures)
     assert not failures
 

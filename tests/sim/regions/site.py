@@ -234,7 +234,7 @@ class Site:
             workers=self.workers,
         )
         regions.start()
-        self.regions, self.parts = regions, regions.parts
+        self.regions, self.parts = regions, regions.context
 
 
 class _MortalTasks(Tasks):

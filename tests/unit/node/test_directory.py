@@ -22,6 +22,7 @@ from dwd.meta.core.control.queries import OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, RemovedNodeRow, Role, Standing
 from dwd.net.discovery.core.hints import Hint, Hints
 from dwd.net.pki.peers import Peer, PeerKind
+from dwd.node.built_in import BUILT_IN
 from dwd.node.directory import Membership
 from dwd.node.jobs import job_kinds
 from dwd.node.paths import load_peers, save_peers
@@ -192,9 +193,8 @@ def test_every_operator_is_an_admin_while_control_is_of_a_version_without_operat
 
 
 def test_every_kind_of_job_is_told_whose_it_is() -> None:
-    names = {kind.name for kind in job_kinds_of_the_daemon()}
-    assert names == set(JOBS)
-    for kind in names:
+    assert {kind.name for kind in built_in_job_kinds()} == {spec.name for spec in BUILT_IN.jobs}
+    for kind in JOBS:
         require_job(Role.ADMIN, kind)
         with pytest.raises(PermissionDenied):
             require_job(Role.AUDITOR, kind)
@@ -209,11 +209,11 @@ def test_every_kind_of_job_is_told_whose_it_is() -> None:
         require_job(Role.BACKUP, "node.drain")
 
 
-def job_kinds_of_the_daemon() -> tuple[Any, ...]:
+def built_in_job_kinds() -> tuple[Any, ...]:
     part: Any = MagicMock()
-    part.reencode_bytes_per_second, part.clock = 1, SystemClock()
+    part.get().bytes_per_second, part.clock = 1, SystemClock()
     part.regions.leaving = DropCopiesKind(meta=part, links=part, clock=part.clock)
-    return job_kinds(part, part)
+    return job_kinds(part)
 
 
 def test_a_removed_node_is_told_so_whatever_it_asks() -> None:

@@ -30,3 +30,21 @@ def test_holes_in_the_heap_are_given_back_when_they_are_large() -> None:
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 0, done.stderr
     assert int(done.stdout) > 100_000_000
+
+
+STARTING = """
+import contextlib, threading
+from dwd.runtime.allocator import give_memory_back, keeping_no_spare_memory
+give_memory_back()
+for manager in (keeping_no_spare_memory, contextlib.nullcontext):
+    with manager():
+        thread = threading.Thread(target=lambda: [b"x" * size for size in [4_000_000] * 3])
+        thread.start(), thread.join()
+    print(int(open("/proc/self/statm").read().split()[1]) * 4096)
+"""
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="malloc of glibc only")
+def test_buffers_of_a_thread_are_given_back_during_a_start_and_kept_for_reuse_after_it() -> None:
+    during, after = map(int, subprocess.check_output([sys.executable, "-c", STARTING], timeout=60).split())
+    assert after - during > 8_000_000

@@ -9,20 +9,21 @@ import sys
 
 import pytest
 
+from dwd.node.features import FEATURES
 from dwd.runtime.importing import importing
 
 HEAVY = ("rich", "pygments", "reportlab", "celpy", "lark", "opentelemetry.sdk.trace", "opentelemetry.exporter.otlp")
 
 
 @pytest.mark.slow
-def test_heavy_libraries_stay_unloaded_when_a_daemon_starts() -> None:
+def test_start_of_each_feature_and_no_heavy_library_is_loaded_before_a_daemon_stands_by() -> None:
     code = (
-        "import sys; sys.argv = ['dwd', 'run', '--config', '/no/such/file']\n"
+        "import sys; sys.argv = ['dwd', 'run', '--standby', '--config', '/no/such/file']\n"
         "from dwd.node.cli import main\n"
         "try:\n    main()\nexcept SystemExit:\n    print(*sys.modules)\n"
     )
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout.split()
-    assert "dwd.node.daemon" in loaded
+    assert {"dwd.node.daemon", *(one.start.partition(":")[0] for one in FEATURES if one.start)} <= set(loaded)
     assert not set(HEAVY) & set(loaded)
 
 
@@ -32,7 +33,8 @@ def test_standard_library_is_not_patched_when_a_daemon_imports() -> None:
         assert vars(dataclasses) == before
 
 
-def test_collector_runs_again_when_an_import_fails() -> None:
+def test_collector_has_its_thresholds_again_when_an_import_fails() -> None:
+    before = gc.get_threshold()
     with pytest.raises(ImportError), importing():
         raise ImportError
-    assert gc.isenabled()
+    assert gc.get_threshold() == before

@@ -63,13 +63,13 @@ class WorkerPool:
                 )
 
         async with AsyncExitStack() as stack:
-            board, build = self._counters(stack), await asyncio.to_thread(build_on_disk)
+            counters, build = self._counters(stack), await asyncio.to_thread(build_on_disk)
             heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
             for number in range(1, limits.workers + 1):
                 own = sockets[number - 1 :: limits.workers]
                 start = partial(
-                    start_child, build, partial(self._config, number, own, board), handler, node_context.clock
+                    start_child, build, partial(self._config, number, own, counters), handler, node_context.clock
                 )
                 worker = WorkerProcess(number, start, limits, changed, clock=node_context.clock, tasks=heartbeats)
                 self._workers[worker], worker.on_crash = own, self._note_crash
@@ -92,18 +92,18 @@ class WorkerPool:
         self._metadata.trail.note(worker_crash_note(self._context.clock.unix_ms(), number))
 
     def _counters(self, stack: AsyncExitStack) -> ChangeCounters:
-        board, databases = ChangeCounters(), self._metadata.databases
-        stack.callback(board.close)
+        counters, databases = ChangeCounters(), self._metadata.databases
+        stack.callback(counters.close)
 
         def post(parts: frozenset[Part]) -> None:
-            board.post(parts, databases.live_number(CONTROL_GROUP))
+            counters.post(parts, databases.live_number(CONTROL_GROUP))
 
         databases.on_changed(post)
         post(frozenset(Part))
-        return board
+        return counters
 
     def _config(
-        self, number: int, sockets: list[socket.socket], board: ChangeCounters, line: int, hatch: int
+        self, number: int, sockets: list[socket.socket], counters: ChangeCounters, line: int, hatch: int
     ) -> WorkerConfig:
         return WorkerConfig(
             number=number,
@@ -113,6 +113,6 @@ class WorkerPool:
             bulk=BulkMode.OFF if self._context.ports.detour else self._context.settings.rpc.bulk,
             line=line,
             hatch=hatch,
-            board=board.descriptor,
+            board=counters.descriptor,
             sockets=tuple(one.fileno() for one in sockets),
         )

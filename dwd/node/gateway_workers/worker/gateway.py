@@ -60,22 +60,22 @@ class Gateway:
     _store: ErasureBlockStore
     _server: S3Server
 
-    def __init__(self, basics: ProcessContext, config: WorkerConfig, line: IpcClient, tasks: Tasks) -> None:
-        self._basics, self._config, self._line, self._tasks = basics, config, line, tasks
-        self._news = DaemonState(credential=basics.identity.credential, addresses={}, groups={})
+    def __init__(self, process: ProcessContext, config: WorkerConfig, line: IpcClient, tasks: Tasks) -> None:
+        self._process, self._config, self._line, self._tasks = process, config, line, tasks
+        self._news = DaemonState(credential=process.identity.credential, addresses={}, groups={})
         self._silent: set[NodeId] = set()
         self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
-        self._databases = GuestDatabases(basics.paths.groups, OsFiles())
+        self._databases = GuestDatabases(process.paths.groups, OsFiles())
         self._daemon = DaemonPeer(line, CounterReader(config.board), self._databases)
-        host = ConsensusProxy(basics.identity.node_id, self._daemon, self._databases, tasks)
+        host = ConsensusProxy(process.identity.node_id, self._daemon, self._databases, tasks)
         self._meta = MetaClient(
             node=NO_NODE,
             host=host,
             databases=self._databases,
             peers=self._daemon,
-            clock=basics.clock,
-            rng=basics.rng,
-            freshness=DaemonFreshness(host, self._daemon, basics.clock),
+            clock=process.clock,
+            rng=process.rng,
+            freshness=DaemonFreshness(host, self._daemon, process.clock),
         )
         self._triage = Triage(self._meta.view, self._databases)
         self._tally = IncrementTracker()
@@ -85,22 +85,22 @@ class Gateway:
 
     async def open(self, stack: AsyncExitStack) -> Handlers:
         """Builds the server. Returns what the daemon may call. Raises InvalidArgument node.bad_certificate."""
-        basics, meta, settings = self._basics, self._meta, self._basics.settings
-        keeper = KeyringSync(identity=basics.identity, ring=basics.keyring, keep_at=None, view=meta.view)
-        stack.callback(meta.view.watch(keeper.refresh))
+        process, meta, settings = self._process, self._meta, self._process.settings
+        sync = KeyringSync(identity=process.identity, ring=process.keyring, keep_at=None, view=meta.view)
+        stack.callback(meta.view.watch(sync.refresh))
         _ = await stack.enter_async_context(tracing_to_collector(settings, meta.view))
         stack.push_async_callback(self._channels.close)
         hatch = stack.enter_context(socket.socket(fileno=self._config.hatch))
-        dialer = LocalDialer(self._channels, self._config.bulk, basics.identity.node_id, hatch)
-        remote = RemoteFragments(self._channels, basics.clock, dialer)
+        dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, hatch)
+        remote = RemoteFragments(self._channels, process.clock, dialer)
         stack.push_async_callback(remote.close)
-        router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(basics.clock), remote)
-        depots = tiers_on(basics, meta, await stack.enter_async_context(open_remotes(basics, meta)))
-        self._store = block_store(basics, meta, ControlTopology(basics.identity.node_id, meta.view), router, depots)
+        router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(process.clock), remote)
+        tiers = tiers_on(process, meta, await stack.enter_async_context(open_remotes(process, meta)))
+        self._store = block_store(process, meta, ControlTopology(process.identity.node_id, meta.view), router, tiers)
         stack.push_async_callback(self._store.close)
-        context = await stack.enter_async_context(open_objects(basics, meta, self._store))
-        context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, basics.clock)
-        upkeep = WorkerRunner(self._tasks, basics.clock, basics.rng)
+        context = await stack.enter_async_context(open_objects(process, meta, self._store))
+        context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, process.clock)
+        upkeep = WorkerRunner(self._tasks, process.clock, process.rng)
         upkeep.add(TrimWorker())
         if tls := tls_for("s3", settings.tls.s3_certificate, settings.tls.s3_key):
             upkeep.add(tls)
@@ -108,13 +108,13 @@ class Gateway:
         middleware.observers.append(self._finished.add)
         self._server = S3Server(
             ObjectService(context),
-            ControlCredentials(meta.view, meta.freshness, basics.keyring),
-            basics.clock,
+            ControlCredentials(meta.view, meta.freshness, process.keyring),
+            process.clock,
             gateway_options(settings, self._config.connections, tls, among=settings.gateway.workers),
             self._forwarder,
             middleware,
         )
-        self._server.admission = ListenerState(basics.identity.node_id, meta.view.topology_or_none).admission
+        self._server.admission = ListenerState(process.identity.node_id, meta.view.topology_or_none).admission
         return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain}
 
     def leave(self) -> None:
@@ -170,9 +170,9 @@ class Gateway:
 
     async def _drain(self, _call: IpcCall) -> bytes:
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
-        await self._server.stop(self._basics.settings.stop.drain_seconds)
+        await self._server.stop(self._process.settings.stop.drain_seconds)
         return b""
 
     async def _leave_without_quorum(self) -> None:
-        await until_quorum_is_lost(self._meta, self._basics.clock)
+        await until_quorum_is_lost(self._meta, self._process.clock)
         self._meta.leave(0.0)

@@ -47,20 +47,20 @@ async def _serve(descriptor: int) -> None:
     settings = config.settings
     prepare_process(settings)
     _ = structlog.contextvars.bind_contextvars(gateway_worker=config.number)
-    basics = _basics(settings)
+    process = _process_context(settings)
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
-        line = IpcClient(await SocketCarrier.over(socket.socket(fileno=config.line)), basics.clock, tasks)
+        line = IpcClient(await SocketCarrier.over(socket.socket(fileno=config.line)), process.clock, tasks)
         line.over.add_done_callback(lambda _: heartbeats.cut())
-        gateway = Gateway(basics, config, line, tasks)
+        gateway = Gateway(process, config, line, tasks)
         handlers = await gateway.open(stack)
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, gateway.leave)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        await answer_calls(heartbeats, handlers, basics.clock, tasks)
+        await answer_calls(heartbeats, handlers, process.clock, tasks)
 
 
-def _basics(settings: Settings) -> ProcessContext:
+def _process_context(settings: Settings) -> ProcessContext:
     paths, clock = paths_of(settings), SystemClock()
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     ring = decrypt_keyring(identity.sealing, OsFiles().read(paths.keyring))
